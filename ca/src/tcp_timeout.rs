@@ -16,8 +16,9 @@ pub const UNACKED_MAX: Duration = Duration::from_secs(15);
 
 /// Time without traffic before the first keepalive probe …
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
-/// … and between further ones.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
+/// … and between further ones. Several must fit into [`UNACKED_MAX`], which counts from the last traffic, or one lost
+/// packet would end the connection.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Sets the timeouts of a connection: see the module.
 pub fn set(stream: &TcpStream) -> io::Result<()> {

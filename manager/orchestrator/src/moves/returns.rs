@@ -1,7 +1,7 @@
 //! Spreads the tasks of labelled services evenly again when a node has come back and stayed.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -22,13 +22,33 @@ const STAY_MIN: Duration = Duration::from_secs(5 * 60);
 
 /// Nodes that came back, and since when they accept tasks.
 #[derive(Debug, Default)]
-struct Returns(BTreeMap<NodeId, SystemTime>);
+struct Returns {
+    since: BTreeMap<NodeId, SystemTime>,
+    /// The same, in order of time: a change of one node must not cost a look at all.
+    by_time: BTreeSet<(SystemTime, NodeId)>,
+}
 
 impl Returns {
     /// A new leader does not know who came back lately: all count, and if everything is even, nothing moves.
     fn of(tables: &Tables, now: SystemTime) -> Returns {
         let accepting = tables.all::<Node>().filter(|node| node_accepts_tasks(node));
-        Returns(accepting.filter_map(|node| Some((node.id.parse().ok()?, now))).collect())
+        let mut returns = Returns::default();
+        accepting
+            .filter_map(|node| node.id.parse().ok())
+            .for_each(|node| returns.insert(node, now));
+        returns
+    }
+
+    fn insert(&mut self, node: NodeId, since: SystemTime) {
+        self.remove(&node);
+        self.since.insert(node, since);
+        self.by_time.insert((since, node));
+    }
+
+    fn remove(&mut self, node: &NodeId) {
+        if let Some(since) = self.since.remove(node) {
+            self.by_time.remove(&(since, *node));
+        }
     }
 
     fn observe(&mut self, commit: &Commit, now: SystemTime) {
@@ -38,8 +58,8 @@ impl Returns {
                 node.as_ref().is_some_and(|node| node_accepts_tasks(node))
             };
             match (accepts(&change.old), accepts(&change.new)) {
-                (false, true) => drop(self.0.insert(NodeId(change.id), now)),
-                (_, false) => drop(self.0.remove(&NodeId(change.id))),
+                (false, true) => self.insert(NodeId(change.id), now),
+                (_, false) => self.remove(&NodeId(change.id)),
                 (true, true) => {}
             }
         }
@@ -47,7 +67,7 @@ impl Returns {
 
     /// When all of them have stayed.
     fn due_at(&self) -> Option<SystemTime> {
-        self.0.values().max().map(|since| *since + STAY_MIN)
+        self.by_time.last().map(|(since, _)| *since + STAY_MIN)
     }
 }
 
@@ -72,7 +92,7 @@ pub async fn rebalance_on_return(store: Store, clock: Clock) {
                     Err(_) => break,
                 },
                 () = stayed => {
-                    returns.0.clear();
+                    returns = Returns::default();
                     spread_evenly(&store, clock.now()).await;
                 }
             }
@@ -118,11 +138,11 @@ mod tests {
         let mut returns = Returns::default();
         let [good, bad]: [NodeId; 2] = ["good", "bad"].map(|id| id.parse().unwrap());
         assert_eq!(returns.due_at(), None);
-        returns.0.insert(good, at(0));
+        returns.insert(good, at(0));
         for minute in 0..20 {
-            returns.0.insert(bad, at(60 * minute));
+            returns.insert(bad, at(60 * minute));
             assert!(returns.due_at() > Some(at(60 * minute + 60)), "it may go again");
-            returns.0.remove(&bad);
+            returns.remove(&bad);
             assert_eq!(returns.due_at(), Some(at(300)), "while it is away, the others count");
         }
     }

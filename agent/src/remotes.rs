@@ -12,6 +12,8 @@ use tokio::sync::watch;
 pub const OBSERVED_WEIGHT: i64 = 10;
 /// Maximum absolute weight, so that a long-lived manager does not become the only choice.
 const WEIGHT_MAX: i64 = 1 << 8;
+/// A manager that has failed has one lot in the draw, and the others so many for each unit of weight, as in SwarmKit.
+const LOTS_PER_WEIGHT: u64 = 1_000;
 /// More than any raft group has; longer lists are truncated.
 const REMOTES_MAX: usize = 64;
 
@@ -97,7 +99,7 @@ impl Remotes {
     pub fn choose(&self) -> Option<Remote> {
         let mut known = self.known.lock();
         let Known { weights, rng } = &mut *known;
-        let lots = |weight: &i64| u64::try_from((*weight).max(0)).unwrap_or(0) + 1;
+        let lots = |weight: &i64| LOTS_PER_WEIGHT * u64::try_from(*weight).unwrap_or(0) + 1;
         let total: u64 = weights.values().map(lots).sum();
         if total == 0 {
             return None;
@@ -148,7 +150,7 @@ mod tests {
         for _ in 0..5 {
             remotes.observe(&remote("a"), false);
         }
-        assert!((40..130).contains(&chosen(&remotes, "a")), "1 of 12");
+        assert!(chosen(&remotes, "a") < 3, "1 of 10,002");
         for _ in 0..5 {
             remotes.observe(&remote("a"), true);
         }

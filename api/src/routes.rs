@@ -55,6 +55,7 @@ const TABLE: &[(&str, Exposure, Exposure)] = &[
     ("skep.v1.Restore", Absent, Here),
     ("skep.v1.FormerMembers", Here, Absent),
     ("skep.v1.Scheduling", Here, Leader),
+    ("skep.v1.Summaries", Absent, Here),
 ];
 
 /// Methods that can be repeated safely, because they only read, or report a fact. Only these are retried if the first

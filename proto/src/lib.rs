@@ -17,6 +17,7 @@ pub mod moves;
 pub mod network;
 pub mod network_status;
 mod redacted;
+pub mod summary;
 
 pub use deprecated::*;
 

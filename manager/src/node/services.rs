@@ -7,7 +7,7 @@ use skep_proto::{
         backups_server::BackupsServer, diagnosis_server::DiagnosisServer,
         former_members_server::FormerMembersServer, moves_server::MovesServer,
         networks_server::NetworksServer, raft_admin_server::RaftAdminServer,
-        scheduling_server::SchedulingServer,
+        scheduling_server::SchedulingServer, summaries_server::SummariesServer,
     },
     swarmkit::{
         ca_server::CaServer, control_server::ControlServer, dispatcher_server::DispatcherServer,
@@ -56,6 +56,7 @@ pub fn local(
 ) -> Routes {
     common(context, &admin.for_operators(), diagnosis)
         .add_service(BackupsServer::new(backups))
+        .add_service(SummariesServer::new(WatchService::new(context.store.clone())))
         .add_service(Health::local().service())
         .prepare()
 }

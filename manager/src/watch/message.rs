@@ -13,7 +13,7 @@ use crate::control::redact;
 
 /// Room for events in one message, in bytes: peers take messages of 4 MiB, and one event (an object of at most 1.5 MiB, new
 /// and old) may come on top. Only a restored snapshot needs more than one message.
-const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
+pub(super) const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
 
 /// The messages of a commit: one, unless it is very large. Only the last one has the version, so that a resumed
 /// client gets commits whole.
@@ -36,7 +36,7 @@ pub(super) fn messages(commit: &Commit, old: bool) -> VecDeque<WatchMessage> {
     messages
 }
 
-fn wire_event(event: &Event, old: bool) -> watch_message::Event {
+pub(super) fn wire_event(event: &Event, old: bool) -> watch_message::Event {
     match event {
         Event::Node(change) => one(change, old, |node| Of::Node(node.clone())),
         Event::Service(change) => one(change, old, |service| Of::Service(service.clone())),
@@ -55,16 +55,19 @@ fn wire_event(event: &Event, old: bool) -> watch_message::Event {
 
 /// Only updates have an old object.
 fn one<T: Object>(change: &Change<T>, old: bool, wire: impl Fn(&T) -> Of) -> watch_message::Event {
-    let action = match change.action() {
-        Action::Create => WatchActionKind::WatchActionCreate,
-        Action::Update => WatchActionKind::WatchActionUpdate,
-        Action::Remove => WatchActionKind::WatchActionRemove,
-    };
     let object = |object: &Arc<T>| WireObject { object: Some(wire(object)) };
     let before = change.old.as_ref().filter(|_| old && change.new.is_some());
     watch_message::Event {
-        action: action.into(),
+        action: wire_action(change.action()).into(),
         object: change.object().map(object),
         old_object: before.map(object),
+    }
+}
+
+pub(super) fn wire_action(action: Action) -> WatchActionKind {
+    match action {
+        Action::Create => WatchActionKind::WatchActionCreate,
+        Action::Update => WatchActionKind::WatchActionUpdate,
+        Action::Remove => WatchActionKind::WatchActionRemove,
     }
 }

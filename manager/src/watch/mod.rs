@@ -9,6 +9,7 @@
 
 mod message;
 mod selector;
+mod summaries;
 
 use std::{collections::VecDeque, pin::Pin};
 
@@ -17,7 +18,7 @@ use skep_proto::swarmkit::{WatchMessage, WatchRequest, watch_server::Watch};
 use skep_store::{ResumeError, Store, Watcher};
 use tonic::{Request, Response, Status};
 
-/// The Watch service.
+/// The Watch and Summaries services.
 #[derive(Clone)]
 pub struct WatchService {
     store: Store,

@@ -1,8 +1,9 @@
 //! The Watch service over a store that leads alone.
 
+use skep_proto::skep::{WatchSummariesRequest, summaries_server::Summaries};
 use skep_proto::swarmkit::{
     Annotations, Cluster, ClusterSpec, Config, ConfigSpec, EncryptionKey, Object as WireObject,
-    Secret, SecretSpec, SelectBy, Version, object::Object as Of, select_by::By as Wire,
+    Secret, SecretSpec, SelectBy, Task, Version, object::Object as Of, select_by::By as Wire,
     watch_request::WatchEntry,
 };
 use skep_store::{
@@ -242,4 +243,53 @@ async fn a_large_commit_comes_in_pieces_and_counts_when_it_is_whole() {
         message::messages(&commit, false).iter().map(|m| (m.events.len(), m.version)).collect();
     let last = Some(Version { index: 9 });
     assert_eq!(versions, [(1, None), (1, None), (1, None), (1, None), (1, last)]);
+}
+
+async fn open_summaries(store: &Store) -> <WatchService as Summaries>::WatchSummariesStream {
+    let service = WatchService::new(store.clone());
+    let opened = service.watch_summaries(Request::new(WatchSummariesRequest {})).await;
+    let mut stream = opened.unwrap().into_inner();
+    assert_eq!(stream.next().await.unwrap().unwrap(), Default::default());
+    stream
+}
+
+#[tokio::test(start_paused = true)]
+async fn summaries_have_every_change_of_several_commits_and_no_secret() {
+    let (store, _solo) = leading();
+    let mut stream = open_summaries(&store).await;
+    let spec = SecretSpec { annotations: named("s"), data: "hunter2".into(), ..Default::default() };
+    let secret = Secret { id: "s".into(), spec: Some(spec), ..Default::default() };
+    let id = "t".parse().unwrap();
+    store.update(|tx| tx.create(secret)).await.unwrap();
+    store.update(|tx| tx.create(Task { id: "t".into(), ..Default::default() })).await.unwrap();
+    store.update(|tx| tx.modify::<Task>(&id, |task| task.node_id = "n".into())).await.unwrap();
+    store.update(|tx| tx.remove::<Task>(&id)).await.unwrap();
+
+    let message = stream.next().await.unwrap().unwrap();
+    let tasks: Vec<_> = message.tasks.iter().map(|task| (task.action, &*task.node_id)).collect();
+    assert_eq!(tasks, [(1, ""), (2, "n"), (4, "n")]);
+    assert!(message.tasks[0].version < message.tasks[1].version);
+    assert_eq!(label(message.events[0].object.as_ref()), "secret/s");
+    let bytes = prost::Message::encode_to_vec(&message);
+    assert!(!String::from_utf8_lossy(&bytes).contains("hunter2"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn summaries_that_do_not_fit_into_a_message_follow_in_the_next() {
+    let (store, _solo) = leading();
+    let mut stream = open_summaries(&store).await;
+    for ids in [["a", "b"], ["c", "d"]] {
+        let large = ids.map(config).map(|mut config| {
+            config.spec.as_mut().unwrap().data = vec![0; 400_000].into();
+            config
+        });
+        store
+            .update(|tx| large.into_iter().try_for_each(|one| tx.create(one).map(drop)))
+            .await
+            .unwrap();
+    }
+    for expected in [&["config/a", "config/b", "config/c"][..], &["config/d"]] {
+        let events = stream.next().await.unwrap().unwrap().events;
+        assert_eq!(events.iter().map(|e| label(e.object.as_ref())).collect::<Vec<_>>(), expected);
+    }
 }

@@ -64,7 +64,7 @@ impl ChannelPool {
         Ok(channel)
     }
 
-    /// A separate channel for a large transfer, which would block other calls on the shared one.
+    /// A separate channel, for what must neither block the calls on the shared one nor wait behind them.
     pub fn apart(&self, addr: &str) -> Result<Channel, DialError> {
         self.dial.dial(addr)
     }

@@ -258,7 +258,7 @@ async fn attempt(
         biased;
         outcome = call => outcome,
         () = late => return Err(Failure::Deadline),
-        () = leader_replaced(context.leader.clone(), addr.to_owned()) => {
+        () = leader_replaced(context.leader.clone(), context.probe.clone(), addr.to_owned()) => {
             // The next call to this manager must not use the broken connection.
             context.pool.forget(addr);
             return Err(Failure::Unknown(Status::unavailable(format!(
@@ -291,7 +291,7 @@ async fn attempt(
 /// Resolves when a forwarded stream must be ended, because it would not end by itself.
 fn ended(context: &GatewayState, addr: &str) -> impl Future<Output = Status> + Send + use<> {
     let stop = context.stop.clone();
-    let replaced = leader_replaced(context.leader.clone(), addr.to_owned());
+    let replaced = leader_replaced(context.leader.clone(), context.probe.clone(), addr.to_owned());
     async move {
         let stopped = async {
             match stop {

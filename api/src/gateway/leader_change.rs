@@ -2,8 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, Shared},
+};
 use http::Response;
-use tokio::time::{sleep, timeout};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status, body::Body};
 
 use super::await_leader::LOST_QUORUM_TICKS;
@@ -19,9 +24,36 @@ const GRACE: Duration = Duration::from_secs(1);
 /// Polling interval while there is no leader.
 const POLL: Duration = Duration::from_secs(1);
 
+/// Calls that ask within this time share one probe.
+const PROBE_SHARED_FOR: Duration = Duration::from_millis(100);
+
+/// Whether a replaced leader can be reached. Thousands of forwarded calls ask at once. Clones share the last probe.
+#[derive(Clone, Default)]
+pub(super) struct LeaderProbe(Arc<Mutex<Option<Probe>>>);
+
+struct Probe {
+    addr: String,
+    began: Instant,
+    is_reachable: Shared<BoxFuture<'static, bool>>,
+}
+
+impl LeaderProbe {
+    fn is_reachable(&self, addr: &str) -> Shared<BoxFuture<'static, bool>> {
+        let mut last = self.0.lock();
+        last.take_if(|probe| probe.addr != addr || probe.began.elapsed() > PROBE_SHARED_FOR);
+        let probe = last.get_or_insert_with(|| {
+            let probed = addr.to_owned();
+            let is_reachable =
+                async move { presence::is_reachable(&probed).await }.boxed().shared();
+            Probe { addr: addr.to_owned(), began: Instant::now(), is_reachable }
+        });
+        probe.is_reachable.clone()
+    }
+}
+
 /// Resolves when the manager at `addr` does not lead and is cut off, or has not led for [`GRACE`], or there has been no
 /// leader for too long. It may be frozen or cut off, and would block its callers for as long. Safe to drop.
-pub(super) async fn leader_replaced(route: Arc<dyn LeaderRoute>, addr: String) {
+pub(super) async fn leader_replaced(route: Arc<dyn LeaderRoute>, probe: LeaderProbe, addr: String) {
     let is_replaced = || match route.leader() {
         Leader::Local => true,
         Leader::Remote { addr: other, .. } => other != addr,
@@ -31,7 +63,7 @@ pub(super) async fn leader_replaced(route: Arc<dyn LeaderRoute>, addr: String) {
         // Subscribe before checking, so that no change is missed.
         let changed = route.changed();
         if is_replaced() {
-            if presence::is_reachable(&addr).await {
+            if probe.is_reachable(&addr).await {
                 sleep(GRACE).await;
             }
             if is_replaced() {
@@ -61,4 +93,20 @@ pub(super) fn refused_for_leadership(response: &Response<Body>) -> Option<Status
     let refused = status.code() == Code::Unavailable
         && REFUSALS.iter().any(|refusal| status.message().ends_with(refusal));
     refused.then_some(status)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn calls_share_a_probe_while_it_is_recent() {
+        let probe = LeaderProbe::default();
+        let first = probe.is_reachable("leader");
+        assert!(probe.clone().is_reachable("leader").ptr_eq(&first));
+        sleep(2 * PROBE_SHARED_FOR).await;
+        let second = probe.is_reachable("leader");
+        assert!(!second.ptr_eq(&first));
+        assert!(!probe.is_reachable("another").ptr_eq(&second));
+    }
 }

@@ -53,11 +53,12 @@ pub struct GatewayContext {
     pub pool: ChannelPool,
 }
 
-/// The [`GatewayContext`] and the stop signal.
+/// The [`GatewayContext`] and what forwarded calls share.
 #[derive(Clone)]
 struct GatewayState {
     context: GatewayContext,
     stop: Option<CancellationToken>,
+    probe: leader_change::LeaderProbe,
 }
 
 impl std::ops::Deref for GatewayState {
@@ -88,7 +89,8 @@ impl<S> Gateway<S> {
     }
 
     fn of(listener: Listener, context: GatewayContext, services: S) -> Self {
-        Self { listener, context: Arc::new(GatewayState { context, stop: None }), services }
+        let state = GatewayState { context, stop: None, probe: Default::default() };
+        Self { listener, context: Arc::new(state), services }
     }
 
     /// Ends forwarded streams with `UNAVAILABLE` when this manager stops, so that their callers switch to another

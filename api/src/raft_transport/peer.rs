@@ -216,7 +216,8 @@ impl Peer {
         let mut stock = false;
         while poll_fn(|cx| self.outbox.poll_filled(cx)).await {
             let addr = self.addr();
-            let outcome = match pool.get(&addr) {
+            // The shared connection carries the forwarded calls of thousands of workers.
+            let outcome = match pool.apart(&addr) {
                 Err(error) => SendEnd::Failed(Status::unavailable(error.to_string())),
                 Ok(channel) if stock => {
                     self.send_calls(channel, payloads, &*reports, &mut backoff).await
@@ -241,8 +242,7 @@ impl Peer {
                 reports.removed();
             }
             self.refusals.note(self.id, &addr, &status);
-            // The manager may come back as the other kind. And the next attempt would not notice a connection that has
-            // stalled.
+            // The manager may come back as the other kind. And the shared connection may have stalled too.
             stock = false;
             pool.forget(&addr);
             let was_reachable = self.reachable_since().is_some();

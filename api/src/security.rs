@@ -10,6 +10,10 @@ use crate::{
     pool::{Dial, DialError},
 };
 
+/// A protocol name that managers offer after `h2`, and no server chooses. It tells them from workers before the handshake,
+/// and proves nothing.
+pub(crate) const MANAGER_ALPN: &[u8] = b"skep-manager";
+
 impl ServerTls for SecurityConfig {
     fn server_config(&self) -> Option<Arc<rustls::ServerConfig>> {
         Some(SecurityConfig::server_config(self))
@@ -19,7 +23,9 @@ impl ServerTls for SecurityConfig {
 /// Connects to other managers with this node's certificate, and verifies theirs.
 impl Dial for SecurityConfig {
     fn dial(&self, addr: &str) -> Result<Channel, DialError> {
-        connect::Dial::new(self.client_config(), PeerName::Manager)
+        let mut tls = self.client_config();
+        Arc::make_mut(&mut tls).alpn_protocols.push(MANAGER_ALPN.to_vec());
+        connect::Dial::new(tls, PeerName::Manager)
             .connect_lazy(addr)
             .map_err(|_| DialError::InvalidAddress { addr: addr.to_owned() })
     }

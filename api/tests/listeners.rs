@@ -3,7 +3,8 @@
 mod support;
 
 use http_body_util::Full;
-use skep_ca::Role;
+use skep_api::{Dial as _, listener::HANDSHAKES_MAX};
+use skep_ca::{PeerName, Role};
 use support::{
     caller::{call, request},
     cluster::{Cluster, channel},
@@ -23,7 +24,7 @@ async fn connections_that_say_nothing_are_in_nobodys_way() {
     let home = Cluster::new("cluster-1");
     let manager = Manager::start(home.node("manager-1", Role::Manager), Script::default()).await;
     let mut silent = Vec::new();
-    // More than there are turns for handshakes.
+    // More than there are places for handshakes.
     for _ in 0..600 {
         silent.push(TcpStream::connect(&manager.addr).await.expect("connected"));
     }
@@ -90,4 +91,25 @@ async fn headers_without_end_are_refused() {
     let answer = within("an answer", call(&worker, HEARTBEAT, &[("x-long", &long)])).await;
     assert_ne!(answer.code(), Code::Ok);
     assert_eq!(script.calls(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_manager_gets_in_while_all_places_for_handshakes_are_taken() {
+    let home = Cluster::new("cluster-1");
+    let manager = Manager::start(home.node("manager-1", Role::Manager), Script::default()).await;
+    let config = home.node("worker-1", Role::Worker).client_config();
+    let mut client =
+        rustls::ClientConnection::new(config, PeerName::Manager.server_name()).unwrap();
+    let mut hello = Vec::new();
+    client.write_tls(&mut hello).unwrap();
+    let mut unfinished = Vec::new();
+    for _ in 0..HANDSHAKES_MAX {
+        let mut stream = TcpStream::connect(&manager.addr).await.expect("connected");
+        stream.write_all(&hello).await.expect("written");
+        within("the handshake has a place", stream.peek(&mut [0])).await.expect("open");
+        unfinished.push(stream);
+    }
+    let other = home.node("manager-2", Role::Manager).dial(&manager.addr).expect("an address");
+    let answer = within("an answer", call(&other, HEARTBEAT, &[])).await;
+    assert_eq!(answer.code(), Code::Ok, "{}", answer.status);
 }

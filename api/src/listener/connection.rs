@@ -1,6 +1,6 @@
-//! Serves HTTP/2 on a connection.
+//! Serves HTTP/2 on a connection that is no worker's, with a task for each call.
 
-use std::{convert::Infallible, time::Duration};
+use std::{convert::Infallible, fmt::Display, pin::Pin, sync::Arc, time::Duration};
 
 use http::{Request, Response};
 use hyper::{body::Incoming, server::conn::http2, service::service_fn};
@@ -16,9 +16,6 @@ use crate::{caller::Caller, disconnect::ConnectionState};
 /// Maximum concurrent calls on a manager's connection. It carries the forwarded calls of all its workers: two streams
 /// each, for up to ten thousand workers.
 pub const MANAGER_STREAMS_MAX: u32 = 65_536;
-/// Maximum concurrent calls on a worker's connection: a few long streams, heartbeats and reports, and a stream per log
-/// subscription.
-pub const WORKER_STREAMS_MAX: u32 = 1_024;
 /// Maximum concurrent calls on a connection without a certificate, which can only call three unary methods.
 pub const ANONYMOUS_STREAMS_MAX: u32 = 16;
 
@@ -28,14 +25,14 @@ pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(8);
 /// Send buffer of a stream.
 const SEND_BUFFER_BYTES: usize = 64 * 1024;
 /// Maximum size of a call's headers. SwarmKit's need much less than a kilobyte.
-const HEADER_LIST_BYTES_MAX: u32 = 64 * 1024;
+pub(super) const HEADER_LIST_BYTES_MAX: u32 = 64 * 1024;
 /// Keepalive interval. Together with [`KEEPALIVE_TIMEOUT`], it detects a peer that does not respond although its
 /// machine is up. Long enough for ten thousand idle connections.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(120);
+pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(120);
 /// The interval for managers, which are few, and whose connections carry many callers' calls.
 const MANAGER_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Timeout of a keepalive response.
-const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Limits of a connection, by type of caller.
 struct ConnectionQuota {
@@ -57,13 +54,6 @@ const MANAGERS: ConnectionQuota = ConnectionQuota {
     header_table_bytes: 4 * 1024,
     keepalive_interval: MANAGER_KEEPALIVE_INTERVAL,
 };
-const WORKERS: ConnectionQuota = ConnectionQuota {
-    streams: WORKER_STREAMS_MAX,
-    stream_window_bytes: 64 * 1024,
-    connection_window_bytes: 16 * 1024 * 1024,
-    header_table_bytes: 1024,
-    keepalive_interval: KEEPALIVE_INTERVAL,
-};
 const ANONYMOUS: ConnectionQuota = ConnectionQuota {
     streams: ANONYMOUS_STREAMS_MAX,
     stream_window_bytes: 64 * 1024,
@@ -72,18 +62,8 @@ const ANONYMOUS: ConnectionQuota = ConnectionQuota {
     keepalive_interval: KEEPALIVE_INTERVAL,
 };
 
-fn quota(caller: &Caller) -> ConnectionQuota {
-    if caller.is_manager() {
-        MANAGERS
-    } else if caller.is_anonymous() {
-        ANONYMOUS
-    } else {
-        WORKERS
-    }
-}
-
 /// Serves a connection until the peer closes it, or until at most [`SHUTDOWN_GRACE`] after `stop`. Dropping the future
-/// closes it at once. The future is small: there are thousands.
+/// closes it at once.
 pub(super) fn serve<IO, S>(
     io: IO,
     caller: Caller,
@@ -99,7 +79,7 @@ where
     S::Future: Send,
 {
     let from = caller.remote_addr.clone();
-    let quota = quota(&caller);
+    let quota = if caller.is_manager() { MANAGERS } else { ANONYMOUS };
     let state = ConnectionState::default();
     let io = Observed::new(io, state.clone());
     let per_request = service_fn(move |request: Request<Incoming>| {
@@ -125,23 +105,30 @@ where
         .keep_alive_interval(quota.keepalive_interval)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .serve_connection(TokioIo::new(io), per_request);
-    let mut connection = Box::pin(connection);
-    async move {
-        let ended = tokio::select! {
-            ended = connection.as_mut() => ended,
-            () = stop.cancelled() => {
-                connection.as_mut().graceful_shutdown();
-                match tokio::time::timeout(SHUTDOWN_GRACE, connection).await {
-                    Ok(ended) => ended,
-                    Err(_) => {
-                        tracing::debug!(from = &*from, "open calls were aborted");
-                        Ok(())
-                    }
+    until_stopped(Box::pin(connection), |connection| connection.graceful_shutdown(), from, stop)
+}
+
+/// Runs a connection to its end. After `stop` it calls `shut_down`, and waits for at most [`SHUTDOWN_GRACE`].
+pub(super) async fn until_stopped<C: Future<Output = Result<(), impl Display>>>(
+    mut connection: Pin<Box<C>>,
+    shut_down: impl FnOnce(Pin<&mut C>),
+    from: Arc<str>,
+    stop: CancellationToken,
+) {
+    let ended = tokio::select! {
+        ended = connection.as_mut() => ended,
+        () = stop.cancelled() => {
+            shut_down(connection.as_mut());
+            match tokio::time::timeout(SHUTDOWN_GRACE, connection).await {
+                Ok(ended) => ended,
+                Err(_) => {
+                    tracing::debug!(from = &*from, "open calls were aborted");
+                    Ok(())
                 }
             }
-        };
-        if let Err(error) = ended {
-            tracing::debug!(from = &*from, "connection ended: {error}");
         }
+    };
+    if let Err(error) = ended {
+        tracing::debug!(from = &*from, "connection ended: {error}");
     }
 }

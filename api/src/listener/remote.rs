@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures::{FutureExt as _, future::BoxFuture};
 use http::{Request, Response};
 use rustls::server::Acceptor;
 use skep_ca::tcp_timeout;
@@ -22,23 +23,21 @@ use tonic::body::Body;
 use tower::Service;
 
 use super::{
+    admission::{Admission, PLACE_WAIT_MAX, Place},
     connection,
     stats::{ListenerStats, OpenGuard},
-    turns::Turns,
+    worker,
 };
-use crate::{caller::Caller, fd_limit, identity::ServerTls, subject};
+use crate::{caller::Caller, fd_limit, identity::ServerTls, security::MANAGER_ALPN, subject};
 
 /// Maximum connections: ten thousand workers with two each while they switch managers, and some reserve.
 pub const CONNECTIONS_MAX: usize = 32_768;
 /// Maximum connections without a certificate, for joining nodes. Limits what an attacker can occupy.
 pub const ANONYMOUS_CONNECTIONS_MAX: usize = 2_048;
-/// Maximum concurrent handshakes, counted from the peer's first message, so that idle connections do not count. A
-/// handshake takes a millisecond of CPU; more at a time would only delay all of them.
-pub const HANDSHAKES_MAX: usize = 512;
 /// Timeout of the peer's first message, and of the rest of the handshake.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a handshake waits while there are [`HANDSHAKES_MAX`]. Agents give up a connection after 5 s.
-const HANDSHAKE_WAIT_MAX: Duration = Duration::from_secs(5);
+/// Connections that wait to be accepted. The system lowers it to its own limit; one more is delayed for a second.
+const BACKLOG: i32 = CONNECTIONS_MAX as i32;
 
 /// Delay after a failed accept, to avoid a busy loop when descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -54,6 +53,7 @@ impl RemoteListener {
     /// Binds `addr`; port 0 chooses a free one. Nothing is answered before [`serve`](Self::serve).
     pub async fn bind(addr: SocketAddr, tls: Arc<dyn ServerTls>) -> io::Result<Self> {
         let listener = TcpListener::bind(addr).await?;
+        rustix::net::listen(&listener, BACKLOG)?;
         Ok(Self { listener, tls, stats: Arc::default() })
     }
 
@@ -79,8 +79,7 @@ impl RemoteListener {
     {
         let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         let limits = ConnectionLimits {
-            handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
-            turns: Turns::one_per_core(),
+            admission: Arc::new(Admission::new()),
             anonymous: Arc::new(Semaphore::new(ANONYMOUS_CONNECTIONS_MAX)),
             tls: self.tls,
             stats: self.stats.clone(),
@@ -136,8 +135,7 @@ impl RemoteListener {
 /// The limits that each connection must pass.
 #[derive(Clone)]
 struct ConnectionLimits {
-    handshakes: Arc<Semaphore>,
-    turns: Turns,
+    admission: Arc<Admission>,
     anonymous: Arc<Semaphore>,
     tls: Arc<dyn ServerTls>,
     stats: Arc<ListenerStats>,
@@ -151,7 +149,7 @@ impl ConnectionLimits {
         from: SocketAddr,
         service: S,
         stop: CancellationToken,
-    ) -> Option<impl Future<Output = ()> + Send>
+    ) -> Option<BoxFuture<'static, ()>>
     where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
             + Clone
@@ -164,7 +162,7 @@ impl ConnectionLimits {
             stream = handshake => stream,
             () = stop.cancelled() => None,
         };
-        let stream = stream?;
+        let (stream, place) = stream?;
         let caller = match caller(&stream, from) {
             Ok(caller) => caller,
             Err(error) => {
@@ -173,8 +171,14 @@ impl ConnectionLimits {
                 return None;
             }
         };
+        if !caller.is_anonymous() && !caller.is_manager() {
+            let admission = self.admission.clone();
+            return Some(
+                worker::admit(stream, caller, service, admission, place, stop).await?.boxed(),
+            );
+        }
         let anonymous = if caller.is_anonymous() {
-            match self.anonymous.try_acquire_owned() {
+            match self.anonymous.clone().try_acquire_owned() {
                 Ok(permit) => Some(permit),
                 Err(_) => {
                     self.stats.turned_away.fetch_add(1, Relaxed);
@@ -186,13 +190,14 @@ impl ConnectionLimits {
             None
         };
         let serving = connection::serve(stream, caller, service, stop);
-        Some(async move {
-            let _anonymous = anonymous;
-            serving.await;
-        })
+        Some(serving.map(|()| drop(anonymous)).boxed())
     }
 
-    async fn handshake(&self, stream: TcpStream, from: SocketAddr) -> Option<TlsStream<TcpStream>> {
+    async fn handshake(
+        &self,
+        stream: TcpStream,
+        from: SocketAddr,
+    ) -> Option<(TlsStream<TcpStream>, Place<'_>)> {
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%from, "TCP_NODELAY not set: {error}");
         }
@@ -205,14 +210,16 @@ impl ConnectionLimits {
             tracing::debug!(%from, "connection closed: this node has no certificate yet");
             return None;
         };
-        // After a change of leader thousands come at once, and a peer that has given up needs no answer.
-        let held = tokio::time::timeout(HANDSHAKE_WAIT_MAX, self.handshakes.acquire()).await;
-        let Ok(_held) = held else {
+        let claims_manager = hello
+            .client_hello()
+            .alpn()
+            .is_some_and(|mut names| names.any(|name| name == MANAGER_ALPN));
+        let Some(place) = self.admission.place(claims_manager).await else {
             self.stats.handshakes_timed_out.fetch_add(1, Relaxed);
-            tracing::debug!(%from, "connection closed: too many TLS handshakes for {HANDSHAKE_WAIT_MAX:?}");
+            tracing::debug!(%from, "connection closed: too many TLS handshakes for {PLACE_WAIT_MAX:?}");
             return None;
         };
-        self.in_time(from, self.turns.run(hello.into_stream(config))).await
+        Some((self.in_time(from, hello.into_stream(config)).await?, place))
     }
 
     /// The result of one half of a handshake; `None` if it failed or timed out, which is counted.

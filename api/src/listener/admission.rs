@@ -1,0 +1,149 @@
+//! Admission control: nodes connect no faster than they are served.
+//!
+//! After a change of leader all workers connect again, and each gives up after 5 s. If all were served at once, all would
+//! be too late, and come again. So only a few hundred are between their handshake and their first answer, and workers that
+//! are still connected are sent away only while there is room for them.
+
+use std::{pin::pin, time::Duration};
+
+use tokio::{
+    sync::{Notify, Semaphore, SemaphorePermit},
+    time::{sleep, timeout},
+};
+
+/// Maximum concurrent handshakes, counted from the peer's first message, so that idle connections do not count. A worker
+/// keeps its place until its first call is answered. That takes a millisecond of CPU; more at a time would only delay all
+/// of them.
+pub const HANDSHAKES_MAX: usize = 256;
+/// Further places for those that say they are managers: without their connections no worker gets an answer. Whoever lies
+/// gains only such a place.
+const MANAGER_HANDSHAKES_MAX: usize = 64;
+/// How long a connection waits for a place. Later, its worker would give up before the answer.
+pub(super) const PLACE_WAIT_MAX: Duration = Duration::from_secs(4);
+
+/// So many workers are sent away in each [`DISMISSAL_INTERVAL`]: a thousand a second.
+const DISMISSALS_AT_ONCE: usize = 50;
+const DISMISSAL_INTERVAL: Duration = Duration::from_millis(50);
+/// No worker is kept for longer. A new leader waits 30 s for it, and more in a large swarm.
+const DISMISSAL_WAIT_MAX: Duration = Duration::from_secs(20);
+
+/// The right to a handshake and a first answer, until it is dropped.
+pub(super) struct Place<'a> {
+    permit: Option<SemaphorePermit<'a>>,
+    freed: &'a Notify,
+}
+
+impl Drop for Place<'_> {
+    /// The connection that came last is next. In the order of arrival, each would be served just before it gives up.
+    fn drop(&mut self) {
+        drop(self.permit.take());
+        self.freed.notify_last();
+    }
+}
+
+/// The places of a listener.
+pub(super) struct Admission {
+    places: Semaphore,
+    manager_places: Semaphore,
+    freed: Notify,
+    dismissals: Semaphore,
+}
+
+impl Admission {
+    pub fn new() -> Admission {
+        Admission {
+            places: Semaphore::new(HANDSHAKES_MAX),
+            manager_places: Semaphore::new(MANAGER_HANDSHAKES_MAX),
+            freed: Notify::new(),
+            dismissals: Semaphore::new(DISMISSALS_AT_ONCE),
+        }
+    }
+
+    /// Waits for a place; `None` after [`PLACE_WAIT_MAX`]. Safe to drop.
+    pub async fn place(&self, claims_manager: bool) -> Option<Place<'_>> {
+        let waiting = async {
+            loop {
+                let mut freed = pin!(self.freed.notified());
+                freed.as_mut().enable();
+                let reserved = claims_manager.then(|| self.manager_places.try_acquire().ok());
+                let permit = reserved.flatten().or_else(|| self.places.try_acquire().ok());
+                if permit.is_some() {
+                    return Place { permit, freed: &self.freed };
+                }
+                freed.await;
+            }
+        };
+        timeout(PLACE_WAIT_MAX, waiting).await.ok()
+    }
+
+    /// Resolves when one more worker may be told to connect again. It may choose another manager, but the places of all
+    /// managers wait for the same leader. Safe to drop.
+    pub async fn dismissal(&self) {
+        let turn = async {
+            let _turn = self.dismissals.acquire().await;
+            sleep(DISMISSAL_INTERVAL).await;
+            while self.places.available_permits() < HANDSHAKES_MAX / 2 {
+                sleep(DISMISSAL_INTERVAL).await;
+            }
+        };
+        // After the timeout it is told all the same.
+        let _ = timeout(DISMISSAL_WAIT_MAX, turn).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::join_all;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    async fn take(admission: &Admission, count: usize, claims_manager: bool) -> Vec<Place<'_>> {
+        let places = join_all((0..count).map(|_| admission.place(claims_manager))).await;
+        places.into_iter().flatten().collect()
+    }
+
+    async fn time_of(future: impl Future) -> Duration {
+        let start = Instant::now();
+        future.await;
+        start.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn managers_do_not_wait_behind_workers() {
+        let admission = Admission::new();
+        let workers = take(&admission, 2 * HANDSHAKES_MAX, false).await;
+        assert_eq!(workers.len(), HANDSHAKES_MAX);
+        assert_eq!(time_of(admission.place(false)).await, PLACE_WAIT_MAX);
+        assert_eq!(time_of(admission.place(true)).await, Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_free_place_goes_to_the_newest_connection() {
+        let admission = Admission::new();
+        let mut places = take(&admission, HANDSHAKES_MAX, false).await;
+        let free_one = async { drop(places.pop()) };
+        let (old, new, ()) =
+            tokio::join!(biased; admission.place(false), admission.place(false), free_one);
+        assert_eq!((old.is_some(), new.is_some()), (false, true));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn managers_also_use_the_places_of_workers() {
+        let admission = Admission::new();
+        let managers = take(&admission, 2 * HANDSHAKES_MAX, true).await;
+        assert_eq!(managers.len(), MANAGER_HANDSHAKES_MAX + HANDSHAKES_MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn workers_are_sent_away_at_a_rate_and_not_into_a_queue() {
+        let admission = Admission::new();
+        let all = join_all((0..3_000).map(|_| admission.dismissal()));
+        assert_eq!(time_of(all).await, Duration::from_secs(3));
+
+        let mut places = take(&admission, HANDSHAKES_MAX, false).await;
+        assert_eq!(time_of(admission.dismissal()).await, DISMISSAL_WAIT_MAX);
+        places.truncate(HANDSHAKES_MAX / 2);
+        assert_eq!(time_of(admission.dismissal()).await, DISMISSAL_INTERVAL);
+    }
+}

@@ -21,7 +21,7 @@ use super::{
     leadership::Leadership,
     session_stream::Messages,
     sessions::{Session, Signal},
-    timing::DEFERRED_RECHECK_INTERVAL,
+    timing::{DEFERRED_RECHECK_INTERVAL, STORM_WAIT_MAX},
 };
 
 /// The stream's state.
@@ -51,26 +51,41 @@ impl AssignmentStream {
 
     /// Waits until there is something to send: everything at first, then changes. An error ends the stream.
     async fn next(&mut self) -> Result<(View, Dirty), Status> {
-        let Some(sent) = self.sent else {
-            // An agent stops every task that is missing from its first set: never serve it from a store that is behind.
-            self.leadership.write(self.session.node, None).await?;
-            self.go_on()?;
-            // The view may include later changes already; their versions show it.
-            self.queue.take();
-            return Ok((self.leadership.store.view(), Dirty::default()));
-        };
+        // Boxed, because it needs far more memory than the waiting that follows it.
+        let Some(sent) = self.sent else { return Box::pin(self.first()).await };
         if self.left.is_empty() {
             let recheck = (!self.left.deferred.is_empty())
                 .then(|| Instant::now() + DEFERRED_RECHECK_INTERVAL);
             self.woken(recheck, true).await?;
             self.gather(sent).await?;
         }
-        let slot = self.leadership.message_rate.next_slot(self.leadership.now());
-        self.wait_until(slot).await?;
+        self.wait_for_slot().await?;
         self.go_on()?;
         let mut dirty = self.queue.take();
         dirty.add(std::mem::take(&mut self.left));
         Ok((self.leadership.store.view(), dirty))
+    }
+
+    /// Waits until the complete set may be sent. The node keeps the tasks that it has meanwhile.
+    async fn first(&mut self) -> Result<(View, Dirty), Status> {
+        let latest = self.leadership.now() + STORM_WAIT_MAX;
+        while let Some(end) = self.leadership.storm_end()
+            && self.leadership.now() < latest
+        {
+            self.wait_until(end.min(latest)).await?;
+        }
+        self.wait_for_slot().await?;
+        // An agent stops every task that is missing from its first set: never serve it from a store that is behind.
+        self.leadership.write(self.session.node, None).await?;
+        self.go_on()?;
+        // The view may include later changes already; their versions show it.
+        self.queue.take();
+        Ok((self.leadership.store.view(), Dirty::default()))
+    }
+
+    async fn wait_for_slot(&mut self) -> Result<(), Status> {
+        let slot = self.leadership.message_rate.next_slot(self.leadership.now());
+        self.wait_until(slot).await
     }
 
     /// Gathers changes, for longer while many other nodes have some too.

@@ -38,10 +38,11 @@ use super::{
     session_message::ClusterInfo,
     sessions::{End, Session, Sessions},
     status_reports::Reports,
+    storm::{self, Storm},
     timing::{
-        GOSSIP_PORT_RELEASE_TIME, GRACE_PERIODS, HEARTBEAT_JITTER, NODE_WRITES_QUEUED_MAX,
-        Registrations, UNKNOWN_GRACE_PERIODS, configured_period, jittered, overdue_after,
-        period_for, to_slot,
+        FORMER_SESSION_PERIODS, GOSSIP_PORT_RELEASE_TIME, GRACE_PERIODS, HEARTBEAT_JITTER,
+        NODE_WRITES_QUEUED_MAX, RETURN_TIME, Registrations, UNKNOWN_GRACE_PERIODS,
+        configured_period, jittered, overdue_after, period_for, to_slot,
     },
 };
 
@@ -63,6 +64,7 @@ pub(super) struct Leadership {
     pub listening_time: ListeningTime,
     began: Instant,
     registrations: Mutex<HashMap<NodeId, Registrations>>,
+    storm: Mutex<Storm>,
     period_ms: AtomicU64,
     rng: Mutex<StdRng>,
     writes: mpsc::Sender<NodeWrite>,
@@ -88,6 +90,7 @@ impl Leadership {
             listening_time: ListeningTime::default(),
             began: Instant::now(),
             registrations: Mutex::default(),
+            storm: Mutex::default(),
             period_ms: AtomicU64::new(0),
             rng: Mutex::new(StdRng::seed_from_u64(config.seed)),
             writes,
@@ -145,6 +148,7 @@ impl Leadership {
             None => return Err(Status::unknown("node not found")),
         };
         self.count_registration(node)?;
+        self.count_for_storm();
         let grace = self.period() * UNKNOWN_GRACE_PERIODS;
         {
             let mut liveness = self.liveness.lock();
@@ -180,9 +184,28 @@ impl Leadership {
         session
     }
 
+    /// The node's session; `None` if the node may go on for now with one of the last leader.
+    ///
+    /// A worker whose call is refused connects again at once, and thousands would. The manager that it is connected to ends
+    /// its streams when there is room for it.
+    pub fn session_or_former(
+        &self,
+        node: &NodeId,
+        id: &str,
+    ) -> Result<Option<Arc<Session>>, Status> {
+        self.sessions.check(node, id).map(Some).or_else(|refusal| {
+            let is_former = self.now() < FORMER_SESSION_PERIODS * self.period()
+                && self.store.view().count::<Node>() > storm::EXCESS_MAX
+                && self.liveness.lock().is_unknown(node);
+            if is_former { Ok(None) } else { Err(refusal) }
+        })
+    }
+
     /// Extends the session, and returns the time until the next heartbeat.
     pub fn heartbeat(&self, node: &NodeId, session: &str) -> Result<Duration, Status> {
-        let session = self.sessions.check(node, session)?;
+        let Some(session) = self.session_or_former(node, session)? else {
+            return Ok(self.period());
+        };
         let period = jittered(self.period(), HEARTBEAT_JITTER, &mut *self.rng.lock());
         let period = to_slot(self.now(), period);
         let now = self.listened();
@@ -220,6 +243,25 @@ impl Leadership {
         self.sessions.end_all(End::Stopped);
         // The next leader counts them.
         self.metrics.held_nodes.set(0);
+    }
+
+    /// When the reconnect storm ends unless more nodes register; `None` if there is none.
+    pub fn storm_end(&self) -> Option<Duration> {
+        self.storm.lock().end(self.now())
+    }
+
+    fn count_for_storm(&self) {
+        self.storm.lock().count(self.now());
+        if self.storm_end().is_none() {
+            return;
+        }
+        let (now, mut liveness) = (self.listened(), self.liveness.lock());
+        if !liveness.is_excused(now) {
+            tracing::info!(
+                "hundreds of nodes register at once; none is marked as down until that ends"
+            );
+        }
+        liveness.excuse(now + RETURN_TIME);
     }
 
     fn period(&self) -> Duration {

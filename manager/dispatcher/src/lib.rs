@@ -41,6 +41,7 @@ mod session_message;
 mod session_stream;
 mod sessions;
 mod status_reports;
+mod storm;
 #[cfg(test)]
 mod tests;
 mod timing;
@@ -112,6 +113,9 @@ impl DispatcherService {
     /// Like [`leadership`](Self::leadership), but waits for a new leader to start serving. A refused node would back
     /// off for longer.
     async fn leadership_soon(&self) -> Result<Arc<Leadership>, Status> {
+        if let Ok(leadership) = self.leadership() {
+            return Ok(leadership);
+        }
         let begins = async {
             loop {
                 let began = self.inner.began.notified();

@@ -217,6 +217,11 @@ impl Liveness {
         self.excused_until = self.excused_until.max(until);
     }
 
+    /// Whether no silence counts at `now`.
+    pub fn is_excused(&self, now: Duration) -> bool {
+        now < self.excused_until
+    }
+
     /// The nodes that have not come yet.
     pub fn still_unknown(&self) -> Vec<NodeId> {
         let mut nodes: Vec<_> = self
@@ -262,13 +267,13 @@ impl Liveness {
     pub fn is_due(&self, now: Duration) -> bool {
         let expired = self.queue.peek().is_some_and(|Reverse((at, ..))| *at <= millis(now));
         let held = !self.silent.is_empty() && now >= self.next_release;
-        now >= self.excused_until && (expired || held)
+        !self.is_excused(now) && (expired || held)
     }
 
     /// What has happened by `now`, in order.
     pub fn sweep(&mut self, now: Duration, limits: &LostNodeLimits) -> Vec<Expired> {
         let mut expired = Vec::new();
-        if now < self.excused_until {
+        if self.is_excused(now) {
             return expired;
         }
         while let Some(Reverse((at, number, node))) = self.queue.peek().copied() {

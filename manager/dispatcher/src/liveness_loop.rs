@@ -75,6 +75,10 @@ pub(super) async fn sweep(leadership: &Leadership) {
 pub(super) async fn record_unknown(leadership: &Leadership) {
     let nodes = leadership.store.view().count::<skep_proto::swarmkit::Node>();
     sleep(unknown_recorded_after(nodes)).await;
+    // Most of them are waiting for their turn, and would be written twice.
+    while let Some(end) = leadership.storm_end() {
+        sleep(end.saturating_sub(leadership.now())).await;
+    }
     let nodes = leadership.liveness.lock().still_unknown();
     for node in nodes {
         leadership.write_later(node, NodeChange::Unknown).await;

@@ -61,7 +61,8 @@ impl Dispatcher for DispatcherService {
         request: Request<HeartbeatRequest>,
     ) -> Result<Response<HeartbeatResponse>, Status> {
         let (node, _) = calling_node(&request)?;
-        let period = self.leadership()?.heartbeat(&node, &request.get_ref().session_id)?;
+        let leadership = self.leadership_soon().await?;
+        let period = leadership.heartbeat(&node, &request.get_ref().session_id)?;
         let period = period
             .try_into()
             .map_err(|_| Status::internal("the heartbeat period is too long to be sent"))?;
@@ -73,9 +74,9 @@ impl Dispatcher for DispatcherService {
         request: Request<UpdateTaskStatusRequest>,
     ) -> Result<Response<UpdateTaskStatusResponse>, Status> {
         let (node, _) = calling_node(&request)?;
-        let leadership = self.leadership()?;
+        let leadership = self.leadership_soon().await?;
         let UpdateTaskStatusRequest { session_id, updates } = request.into_inner();
-        leadership.sessions.check(&node, &session_id)?;
+        leadership.session_or_former(&node, &session_id)?;
         let view = leadership.store.view();
         let mut accepted = Vec::with_capacity(updates.len());
         for update in updates {

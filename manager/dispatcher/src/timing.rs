@@ -17,6 +17,8 @@ pub const HEARTBEATS_PER_SECOND_MAX: u32 = 500;
 /// Heartbeats are due at multiples of this, so that many arrive together: one after the other, each costs half as much as
 /// alone. Short enough for the next slot to be far from the end of the grace.
 pub const HEARTBEAT_SLOT: Duration = Duration::from_millis(250);
+/// The same for long periods, when there are so many nodes that none of them is in the processor's cache.
+pub const LONG_HEARTBEAT_SLOT: Duration = Duration::from_secs(1);
 /// A heartbeat that is later than this (or than half a period) is missing.
 pub const HEARTBEAT_LATE: Duration = Duration::from_secs(2);
 /// How long a node that was declared down counts as part of one mass failure.
@@ -27,6 +29,11 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 pub const RETURN_TIME: Duration = Duration::from_secs(15);
 /// Registrations that two cores handle in a second, at the least.
 pub const REGISTRATIONS_PER_SECOND: u32 = 1_000;
+/// How long a session's first assignments wait for the end of a reconnect storm.
+pub const STORM_WAIT_MAX: Duration = Duration::from_secs(20);
+/// For so many heartbeat periods the new leader of a large swarm answers calls in sessions of the last one. A node that
+/// is refused one period later still has half of its grace.
+pub const FORMER_SESSION_PERIODS: u32 = 2;
 /// A leader whose quorum answers later than this judges no node.
 pub const QUORUM_WAIT_MAX: Duration = Duration::from_secs(1);
 /// How long a new leader waits before it records that a node's state is not known. Most nodes are back by then, and
@@ -85,10 +92,8 @@ pub fn jittered(period: Duration, jitter: Duration, rng: &mut impl Rng) -> Durat
 
 /// Shortens a period that starts `now` so that it ends with a slot. Short ones stay as they are.
 pub fn to_slot(now: Duration, period: Duration) -> Duration {
-    if period < 10 * HEARTBEAT_SLOT {
-        return period;
-    }
-    let past_slot = (now + period).as_micros() % HEARTBEAT_SLOT.as_micros();
+    let slot = [LONG_HEARTBEAT_SLOT, HEARTBEAT_SLOT].into_iter().find(|slot| period >= 10 * *slot);
+    let past_slot = slot.map_or(0, |slot| (now + period).as_micros() % slot.as_micros());
     period - Duration::from_micros(u64::try_from(past_slot).unwrap_or(0))
 }
 
@@ -193,6 +198,7 @@ mod tests {
             (249, 5_000, 4_751),
             (100, 2_499, 2_499),
             (100, 10, 10),
+            (300, 20_400, 19_700),
         ] {
             assert_eq!(to_slot(ms(now), ms(period)), ms(expected), "{now} {period}");
         }

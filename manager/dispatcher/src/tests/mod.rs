@@ -4,6 +4,7 @@ mod assignments;
 mod lost_nodes;
 mod reports;
 mod sessions;
+mod storms;
 
 use std::time::Duration;
 

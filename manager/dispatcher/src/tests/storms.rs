@@ -1,0 +1,66 @@
+//! What waits while thousands of nodes register.
+
+use skep_proto::swarmkit::AssignmentsRequest;
+use tokio::time::Instant;
+
+use super::*;
+use crate::timing::{STORM_WAIT_MAX, return_time};
+
+const NODES: usize = 1_500;
+
+async fn large_swarm() -> Running {
+    let names: Vec<_> = (0..NODES).map(|i| format!("w{i}")).chain(["one".to_owned()]).collect();
+    Running::with(&names.iter().map(|name| (&**name, State::Ready)).collect::<Vec<_>>()).await
+}
+
+/// Nodes register again and again, 250 a second.
+async fn storm(running: &Running, time: Duration) {
+    let end = Instant::now() + time;
+    for node in (0..NODES).cycle().take_while(|_| Instant::now() < end) {
+        running.session(&format!("w{node}")).await.unwrap();
+        sleep(Duration::from_millis(4)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_assignments_wait_for_the_end_of_a_storm_but_not_for_ever() {
+    for (time, expected) in [(seconds(8), seconds(3)), (seconds(30), STORM_WAIT_MAX)] {
+        let running = large_swarm().await;
+        let waited = async {
+            sleep(seconds(5)).await;
+            let start = Instant::now();
+            let session_id = running.session("one").await.unwrap().next().await.unwrap().session_id;
+            let request = from("one", AssignmentsRequest { session_id });
+            let mut stream = running.dispatcher.assignments(request).await.unwrap().into_inner();
+            stream.next().await.unwrap().unwrap();
+            start.elapsed()
+        };
+        let (waited, ()) = tokio::join!(waited, storm(&running, time));
+        assert!((expected..expected + seconds(1)).contains(&waited), "{waited:?}");
+    }
+}
+
+/// It registered, gave up a call that was answered too late, and cannot get through again.
+#[tokio::test(start_paused = true)]
+async fn a_node_is_not_lost_while_it_may_be_waiting_behind_others() {
+    let running = large_swarm().await;
+    running.session("one").await.unwrap();
+    storm(&running, seconds(40)).await;
+    assert_eq!(running.stored("one").0, State::Ready);
+    sleep(return_time(NODES)).await;
+    assert_ne!(running.stored("one").0, State::Ready);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_new_leader_of_many_nodes_answers_in_sessions_of_the_last_one() {
+    let small = Running::with(&[("one", State::Ready)]).await;
+    assert_eq!(refusal(small.heartbeat("one", "former").await).0, Code::NotFound);
+
+    let running = large_swarm().await;
+    assert_eq!(running.heartbeat("one", "former").await.unwrap(), seconds(5));
+    assert_eq!(refusal(running.heartbeat("stranger", "former").await).0, Code::NotFound);
+    running.session("w0").await.unwrap();
+    assert_eq!(refusal(running.heartbeat("w0", "former").await).0, Code::InvalidArgument);
+    sleep(seconds(10)).await;
+    assert_eq!(refusal(running.heartbeat("one", "former").await).0, Code::NotFound);
+}

@@ -9,6 +9,7 @@
 #![forbid(unsafe_code)]
 
 pub mod command;
+pub mod dashboard_process;
 pub mod described;
 pub mod docker_hosts;
 pub mod examples;

@@ -2,8 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use skep_testkit::{docker_hosts::DockerHosts, skepd_process::SkepdCluster};
+use skep_testkit::{
+    dashboard_process::Dashboard, docker_hosts::DockerHosts, skepd_process::SkepdCluster,
+};
 
+use super::dashboards;
 use crate::{
     clusters::{Via, start_docker, start_skep},
     target::Target,
@@ -13,6 +16,7 @@ use crate::{
 pub struct Cluster {
     target: Target,
     started: Started,
+    dashboard: Option<Dashboard>,
 }
 
 enum Started {
@@ -25,18 +29,25 @@ impl Cluster {
     /// Starts `skepd` managers on loopback.
     pub async fn skep(program: &Path, managers: usize) -> anyhow::Result<Cluster> {
         let (cluster, target) = start_skep(program, managers, Via::Leader).await?;
-        Ok(Cluster { target, started: Started::Skep(cluster) })
+        Ok(Cluster { target, dashboard: None, started: Started::Skep(cluster) })
     }
 
     /// Starts stock managers.
     pub async fn docker(managers: u8) -> anyhow::Result<Cluster> {
         let (hosts, target) = start_docker(managers, Via::Leader).await?;
-        Ok(Cluster { target, started: Started::Docker(hosts) })
+        Ok(Cluster { target, dashboard: None, started: Started::Docker(hosts) })
     }
 
     /// Uses a running cluster.
     pub fn given(target: Target) -> Cluster {
-        Cluster { target, started: Started::Nothing }
+        Cluster { target, dashboard: None, started: Started::Nothing }
+    }
+
+    /// Opens dashboards at the leader.
+    pub fn with_dashboards(mut self, count: u8) -> anyhow::Result<Cluster> {
+        self.dashboard = Some(dashboards::open(&self.target.sockets[0], count)?);
+        self.target.name = dashboards::TARGET.to_owned();
+        Ok(self)
     }
 
     /// Its control sockets and processes; the leader first.

@@ -2,6 +2,7 @@
 //! measurement uses a new cluster, so that the peak memory is its own.
 
 pub mod cluster;
+mod dashboards;
 pub mod faults;
 mod idle;
 pub mod load;
@@ -95,6 +96,9 @@ pub struct Scale {
     /// Measure for this long what workers cost without any tasks
     #[arg(long, value_name = "SECONDS", conflicts_with_all = ["tasks", "kill_leader", "freeze", "plot"])]
     idle: Option<u64>,
+    /// Also measure with this many browsers on a dashboard at the leader
+    #[arg(long, value_name = "N", conflicts_with_all = ["target", "cluster", "kill_leader"], value_parser = clap::value_parser!(u8).range(1..=64))]
+    dashboards: Option<u8>,
     /// Number of rounds; the report shows medians
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
@@ -155,6 +159,9 @@ impl Scale {
         if let Some(faults) = report.faults() {
             println!("\n{faults}");
         }
+        if let Some(cost) = dashboards::cost(&report.measured) {
+            println!("\n{cost}");
+        }
         self.write_json(&report.json())?;
         if let Some(path) = &self.plot {
             let picture = plot::svg(&report.measured);
@@ -167,7 +174,7 @@ impl Scale {
 
     async fn measure_idle(&self, time: Duration) -> anyhow::Result<()> {
         let mut measured = Vec::new();
-        for nodes in &self.nodes {
+        for nodes in (0..self.rounds).flat_map(|_| &self.nodes) {
             for name in &self.names() {
                 let cluster = self.cluster(name).await?;
                 let result = idle::measure(&cluster, *nodes, time).await;
@@ -220,7 +227,8 @@ impl Scale {
         if !self.cluster.is_empty() {
             return self.cluster.iter().map(|target| target.name.clone()).collect();
         }
-        self.target.names().iter().map(|name| (*name).to_owned()).collect()
+        let dashboards = self.dashboards.map(|_| dashboards::TARGET);
+        self.target.names().iter().copied().chain(dashboards).map(str::to_owned).collect()
     }
 
     async fn measure(&self, name: &str, load: &Load) -> anyhow::Result<Measured> {
@@ -237,7 +245,11 @@ impl Scale {
             None if name == "docker" => Cluster::docker(self.managers).await,
             None => {
                 let program = skepd_program(self.skepd.as_deref())?;
-                Cluster::skep(&program, usize::from(self.managers)).await
+                let cluster = Cluster::skep(&program, usize::from(self.managers)).await?;
+                match self.dashboards {
+                    Some(count) if name == dashboards::TARGET => cluster.with_dashboards(count),
+                    _ => Ok(cluster),
+                }
             }
         }
     }

@@ -292,7 +292,7 @@ fn control_socket(dir: &Path) -> PathBuf {
     dir.join("control.sock")
 }
 
-fn signal(pid: u32, signal: Signal) {
+pub(crate) fn signal(pid: u32, signal: Signal) {
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
     if let Some(pid) = pid {
         // It may have exited already. Its ID cannot be reused before it is waited for.

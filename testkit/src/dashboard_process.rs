@@ -1,0 +1,91 @@
+//! A `skep dashboard` process, and browsers that only read its stream of changes.
+
+use std::{
+    io::{self, BufRead as _, BufReader, Write as _},
+    net::TcpStream,
+    path::Path,
+    process::{Child, ChildStdout, Command, Stdio},
+    time::Duration,
+};
+
+use rustix::process::Signal;
+
+use crate::skepd_process::signal;
+
+/// The dashboard sends something every five seconds; this is enough on a busy machine.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// A running dashboard. It is killed when it is dropped.
+pub struct Dashboard {
+    process: Child,
+    printed: BufReader<ChildStdout>,
+}
+
+impl Dashboard {
+    /// Starts the program `skep` on a free port of loopback, for the daemon with this control socket.
+    pub fn start(skep: &Path, socket: &Path) -> io::Result<Dashboard> {
+        let mut process = Command::new(skep)
+            .env_clear()
+            .env("SKEP_SOCKET", socket)
+            .args(["dashboard", "--listen", "127.0.0.1:0"])
+            .stdout(Stdio::piped())
+            .spawn()?;
+        let printed = BufReader::new(process.stdout.take().ok_or_else(|| missing("output"))?);
+        Ok(Dashboard { process, printed })
+    }
+
+    /// The next link. It is printed when the one before has been used.
+    pub fn link(&mut self) -> io::Result<String> {
+        let mut line = String::new();
+        self.printed.read_line(&mut line)?;
+        Ok(line.trim_end().split_once(": ").ok_or_else(|| missing("link"))?.1.to_owned())
+    }
+
+    /// Signs in with the next link, and opens the stream of changes.
+    pub fn changes(&mut self) -> io::Result<BufReader<TcpStream>> {
+        let link = self.link()?;
+        let parts = link.trim_start_matches("http://").split_once("/#");
+        let (host, secret) = parts.ok_or_else(|| missing("secret"))?;
+        let headers = format!("Origin: http://{host}\r\nContent-Type: application/json\r\n");
+        let answer =
+            ask(host, "POST /api/session", &headers, &format!("{{\"secret\":\"{secret}\"}}"))?;
+        let cookie = answer.lines().map_while(Result::ok).find_map(|line| {
+            Some(format!("Cookie: {}\r\n", line.strip_prefix("set-cookie: ")?.split(';').next()?))
+        });
+        ask(host, "GET /api/live", &cookie.ok_or_else(|| missing("cookie"))?, "")
+    }
+
+    /// Freezes the process with SIGSTOP.
+    pub fn freeze(&self) {
+        signal(self.process.id(), Signal::STOP);
+    }
+
+    /// Resumes a frozen process.
+    pub fn thaw(&self) {
+        signal(self.process.id(), Signal::CONT);
+    }
+}
+
+impl Drop for Dashboard {
+    fn drop(&mut self) {
+        // It may have exited already.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+/// Sends a request, and returns its answer to read.
+fn ask(host: &str, request: &str, headers: &str, body: &str) -> io::Result<BufReader<TcpStream>> {
+    let mut stream = TcpStream::connect(host)?;
+    stream.set_read_timeout(Some(SILENCE_MAX))?;
+    let length = body.len();
+    write!(
+        stream,
+        "{request} HTTP/1.1\r\nHost: {host}\r\n{headers}Content-Length: {length}\r\n\r\n{body}"
+    )?;
+    Ok(BufReader::new(stream))
+}
+
+fn missing(what: &str) -> io::Error {
+    io::Error::other(format!("the dashboard gave no {what}"))
+}

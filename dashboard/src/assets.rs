@@ -55,6 +55,7 @@ const ALL: &[Asset] = assets! {
     "parts.js"
     "plot.js"
     "problems.js"
+    "range.js"
     "route.js"
     "session.js"
     "shell.js"

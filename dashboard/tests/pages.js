@@ -1,51 +1,12 @@
-// Uses the dashboard in a real browser, as a person does. Arguments: its link, and the folder with the packages. `skep`
-// is on the path, and SKEP_SOCKET is the swarm's. Ends with an error if something is not as it should be.
+// Uses the dashboard of a small swarm as a person does.
 
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
-import { createRequire } from 'node:module';
+
+import { PATHS, axe, complaints, inBrowser, link, open, skep, visit } from './browser.js';
 
 /** @import {BrowserContext, Page} from 'playwright-core' */
 
-const [link, packages] = process.argv.slice(2);
-const require = createRequire(`${packages}/`);
-/** @type {import('playwright-core')} */
-const { chromium } = require('playwright-core');
-const axe = require.resolve('axe-core');
-
-/** On a busy machine everything takes longer. */
-const TIME_MAX = 30_000;
 const MARKUP = '<img src=x onerror=alert(1)>"\'&amp;\u202e';
-const PATHS = [
-  '/',
-  '/topology',
-  '/services',
-  '/stacks',
-  '/tasks',
-  '/nodes',
-  '/networks',
-  '/secrets',
-  '/configs',
-  '/managers',
-  '/events',
-  '/logs',
-];
-
-/** Runs `skep` as another client. @param {...string} words */
-const skep = (...words) => execFileSync('skep', words, { encoding: 'utf8' }).trim();
-
-/** What the browser complained about. @type {string[]} */
-const complaints = [];
-
-/** @param {BrowserContext} context */
-async function open(context) {
-  const page = await context.newPage();
-  page.setDefaultTimeout(TIME_MAX);
-  page.on('pageerror', (error) => complaints.push(`${page.url()}: ${error.stack}`));
-  page.on('dialog', (dialog) => complaints.push(`a script of others ran: ${dialog.message()}`));
-  page.on('console', (message) => message.type() === 'error' && complaints.push(`${page.url()}: ${message.text()}`));
-  return page;
-}
 
 /**
  * Presses an action, and confirms it when its command is shown.
@@ -65,7 +26,7 @@ async function act(page, name, command, values = {}) {
 
 /** @param {Page} page */
 async function serviceLife(page) {
-  await page.goto(new URL('/services', link).href);
+  await visit(page, '/services');
   await act(page, 'Create service', 'skep service create --detach --name=web --replicas=3 nginx:1.27', {
     Name: 'web',
     Image: 'nginx:1.27',
@@ -109,11 +70,11 @@ async function markup(page) {
     'nginx:1.27',
   );
   skep('node', 'update', '--label-add', `note=${MARKUP}`, 'worker-1');
-  await page.goto(new URL(`/services/${id}`, link).href);
+  await visit(page, `/services/${id}`);
   await page.locator('.labels').getByText(MARKUP).waitFor();
   // It waits for a node that does not exist, and the page says why.
   await page.locator('.filter-name').getByText('constraints').waitFor();
-  await page.goto(new URL('/nodes?q=onerror', link).href);
+  await visit(page, '/nodes?q=onerror');
   await page.getByRole('link', { name: 'worker-1' }).click();
   await page.locator('.labels').getByText(MARKUP).waitFor();
 }
@@ -126,8 +87,7 @@ async function accessibility(context, colorScheme) {
   await page.emulateMedia({ colorScheme });
   const service = skep('service', 'inspect', '--format', '{{.ID}}', 'marked');
   for (const path of [...PATHS, `/services/${service}`, `/logs?service=${service}`]) {
-    await page.goto(new URL(path, link).href);
-    await page.locator('main h1').waitFor();
+    await visit(page, path);
     await page.addScriptTag({ path: axe });
     /** @type {{violations: {id: string, help: string, nodes: {html: string, failureSummary: string}[]}[]}} */
     const { violations } = await page.evaluate(`axe.run(${JSON.stringify(checks)})`);
@@ -149,8 +109,7 @@ async function links(page) {
   /** One address for each page, with and without an object. @type {Map<string, string>} */
   const found = new Map();
   for (const path of [...PATHS, `/services/${id}`]) {
-    await page.goto(new URL(path, link).href);
-    await page.locator('main h1').waitFor();
+    await visit(page, path);
     for (const anchor of await page.locator('a[href^="/"]').all()) {
       const to = new URL(/** @type {string} */ (await anchor.getAttribute('href')), link);
       const [name, object] = to.pathname.slice(1).split('/');
@@ -162,15 +121,14 @@ async function links(page) {
     await page.goto(to);
     await page.locator('main h1').waitFor();
   }
-  await page.goto(new URL(`/services/${id}`, link).href);
+  await visit(page, `/services/${id}`);
   await page.getByRole('link', { name: 'back-end' }).click();
   await page.getByRole('rowheader', { name: 'back-end' }).waitFor();
 }
 
 /** Keys lead everywhere. @param {Page} page */
 async function keyboard(page) {
-  await page.goto(new URL('/', link).href);
-  await page.locator('main h1').waitFor();
+  await visit(page, '/');
   await page.keyboard.press('g');
   await page.keyboard.press('n');
   await page.waitForURL('**/nodes');
@@ -187,33 +145,33 @@ async function keyboard(page) {
   await dialog.waitFor({ state: 'detached' });
 }
 
-const isRoot = process.getuid?.() === 0;
-const browser = await chromium.launch({
-  executablePath: '/usr/bin/chromium',
-  args: [
-    '--disable-gpu',
-    '--disable-quic',
-    '--no-first-run',
-    '--disable-background-networking',
-    '--disable-component-update',
-    '--disable-sync',
-    ...(isRoot ? ['--no-sandbox'] : []),
-  ],
-});
-try {
-  const context = await browser.newContext();
-  const page = await open(context);
-  await page.goto(link);
-  await page.locator('main h1').waitFor();
+/** A time that is dragged over stays in the address, also for the events. @param {Page} page */
+async function timeRange(page) {
+  await visit(page, '/');
+  const plot = page.locator('.plot svg').first();
+  await plot.dragTo(plot, { sourcePosition: { x: 10, y: 20 }, targetPosition: { x: 200, y: 20 } });
+  await page.waitForURL(/range=\d{4}-.+Z%2F\d{4}-.+Z$/);
+  const shown = page.getByRole('navigation', { name: 'Time range' }).locator('[aria-current]');
+  const times = await shown.filter({ hasText: ' to ' }).innerText();
+  await page.getByRole('link', { name: 'Events in this time' }).click();
+  await page.waitForURL('**/events?range=*');
+  await page.reload();
+  assert.equal(await shown.innerText(), times);
+  await visit(page, '/events?q=back-end&range=45m');
+  await page.getByText('back-end').waitFor();
+  await visit(page, '/events?q=back-end&range=2020-01-01/2020-01-02');
+  await page.getByText('Nothing happened in this time.').waitFor();
+}
+
+await inBrowser(async (page, browser) => {
   await serviceLife(page);
   await markup(page);
   await links(page);
   await keyboard(page);
+  await timeRange(page);
   assert.deepEqual(complaints, []);
   // The check runs as a script in the page, which the policy forbids.
-  const checked = await browser.newContext({ bypassCSP: true, storageState: await context.storageState() });
+  const checked = await browser.newContext({ bypassCSP: true, storageState: await page.context().storageState() });
   await accessibility(checked, 'light');
   await accessibility(checked, 'dark');
-} finally {
-  await browser.close();
-}
+});

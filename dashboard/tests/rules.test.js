@@ -14,6 +14,7 @@ const { differences } = await import('../web/difference.js');
 const { serviceHealth } = await import('../web/health.js');
 const { connection } = await import('../web/live.js');
 const { problems } = await import('../web/problems.js');
+const { parseRange } = await import('../web/range.js');
 const { apply, emptyTables, swarm } = await import('../web/swarm.js');
 const { arrange, find } = await import('../web/topology-layout.js');
 
@@ -181,4 +182,16 @@ test('the map is as large as it fits, and knows what is where', () => {
   );
   assert.equal(many.scale, 0);
   assert.ok(many.layout.height < 900, String(many.layout.height));
+});
+
+test('a time range is a length or two times', () => {
+  assert.deepEqual(parseRange('1H30m', 6_000_000), { start: 600_000, end: 6_000_000, isFixed: false });
+  assert.deepEqual(parseRange('1970-01-01T00:01Z/1970-01-01T00:02:30Z', 0), {
+    start: 60_000,
+    end: 150_000,
+    isFixed: true,
+  });
+  for (const text of ['', '0m', '5', '-1h', '1/2', 'constructor', '2026-01-01', '2026-01-02/2026-01-01']) {
+    assert.equal(parseRange(text, 0), null, text);
+  }
 });

@@ -145,7 +145,7 @@ export function outage() {
   if (connection.state === 'lost') {
     return [
       'The dashboard does not answer',
-      `This is what was known ${span(Date.now() - connection.since)} ago. The page goes on by itself.`,
+      `This is what was known ${span(Date.now() - connection.heardAt)} ago. The page goes on by itself.`,
     ];
   }
   if (daemon?.state === 'lost')

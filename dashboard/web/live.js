@@ -14,7 +14,7 @@ const RETRY = 1_000;
 const HIDDEN_MAX = 30_000;
 
 /** `connecting` before the first rows, then `live` or `lost`; `signed out` if the session is over. */
-export const connection = { state: 'connecting', since: Date.now() };
+export const connection = { state: 'connecting', heardAt: Date.now() };
 
 /** The server's clock minus that of this machine. */
 let clockOffset = 0;
@@ -24,7 +24,6 @@ export const now = () => Date.now() + clockOffset;
 /** @type {EventSource | null} */
 let stream = null;
 let lastId = '';
-let heardAt = Date.now();
 let hiddenAt = 0;
 let openedAt = 0;
 
@@ -32,7 +31,6 @@ let openedAt = 0;
 function setState(state) {
   if (connection.state === state) return;
   connection.state = state;
-  connection.since = Date.now();
   redraw();
 }
 
@@ -51,7 +49,7 @@ function open() {
   let isWhole = true;
   /** @param {MessageEvent} event */
   const heard = (event) => {
-    heardAt = Date.now();
+    connection.heardAt = Date.now();
     if (event.lastEventId) lastId = event.lastEventId;
   };
   source.addEventListener('start', (event) => {
@@ -109,11 +107,14 @@ function watch() {
     return;
   }
   hiddenAt = 0;
-  if (stream && time - Math.max(heardAt, openedAt) > SILENCE_MAX) {
+  if (stream && time - Math.max(connection.heardAt, openedAt) > SILENCE_MAX) {
     close();
     setState('lost');
   }
   if (!stream && time - openedAt >= RETRY) open();
+  // A page that is seen again is not live for having asked.
+  const isOld = time - connection.heardAt > SILENCE_MAX && time - openedAt >= RETRY;
+  if (isOld && connection.state === 'live') setState('lost');
 }
 
 /** Keeps the page up to date from now on. */

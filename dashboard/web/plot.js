@@ -1,14 +1,13 @@
-// Numbers over time, as lines or areas. The last value stands beside the name; pointing at a time shows that one.
+// Numbers over time, as lines or areas. The last value stands beside the name; pointing at a time shows that one,
+// and dragging over a time chooses it as the range.
 
 /** @import {Sample} from './types.js' */
 
 import { h } from './dom.js';
 import { redraw } from './frame.js';
-import { now } from './live.js';
-import { choice } from './parts.js';
-import { chosen } from './route.js';
+import { chooseRange, contains, range } from './range.js';
 import { swarm } from './swarm.js';
-import { HOUR, MINUTE, clock, number } from './words.js';
+import { MINUTE, clock, number } from './words.js';
 
 /**
  * Of what `isCount` counts, the whole time range has a sum; of other numbers the last one counts.
@@ -21,19 +20,13 @@ const HEIGHT = 72;
 const GAP = 40_000;
 
 const SHORTEST = 5 * MINUTE;
-/** @type {Record<string, number>} */
-const RANGES = { '1h': HOUR, '15m': 15 * MINUTE, '6h': 6 * HOUR };
-/** The time range, which is in the address. */
-export const range = () => RANGES[chosen('range')] ?? HOUR;
-export const rangeChoice = () =>
-  choice('range', 'Time range', [
-    ['1h', '1 h'],
-    ['15m', '15 min'],
-    ['6h', '6 h'],
-  ]);
+/** A drag over less than this share of a plot is a click. */
+const DRAG_MIN = 0.01;
 
 /** Where the pointer is, as a time; all plots show it. */
 let pointedAt = 0;
+/** Where a drag began, as a time. */
+let pressedAt = 0;
 
 /**
  * Areas on top of each other, in the order of `series`.
@@ -42,12 +35,13 @@ let pointedAt = 0;
  * @param {(value: number) => string} [written]
  */
 export function plot(name, series, written = number) {
-  const end = now();
+  const within = range();
+  const { end } = within;
   const samples = [...swarm.tables.sample.values()]
-    .filter((sample) => sample.at >= end - range())
+    .filter((sample) => contains(within, sample.at))
     .sort((a, b) => a.at - b.at);
   // A dashboard that has just started shows what there is at its full width.
-  const start = Math.max(end - range(), Math.min(samples[0]?.at ?? end, end - SHORTEST));
+  const start = within.isFixed ? within.start : Math.max(within.start, Math.min(samples[0]?.at ?? end, end - SHORTEST));
   const sum = (/** @type {Sample} */ sample) => series.reduce((all, one) => all + one.value(sample), 0);
   const top = Math.max(1, ...samples.map(sum)) * 1.1;
   const x = (/** @type {number} */ at) => Math.round((WIDTH * 10 * (at - start)) / (end - start)) / 10;
@@ -56,11 +50,24 @@ export function plot(name, series, written = number) {
   /** @param {PointerEvent} event */
   const point = (event) => {
     const box = /** @type {Element} */ (event.currentTarget).getBoundingClientRect();
-    pointedAt = start + ((event.clientX - box.left) / box.width) * (end - start);
+    pointedAt = start + Math.max(0, Math.min(1, (event.clientX - box.left) / box.width)) * (end - start);
     redraw();
+  };
+  /** @param {PointerEvent} event */
+  const press = (event) => {
+    if (event.button) return;
+    /** @type {Element} */ (event.currentTarget).setPointerCapture(event.pointerId);
+    point(event);
+    pressedAt = pointedAt;
+  };
+  const release = () => {
+    const [from, to] = [Math.min(pressedAt, pointedAt), Math.max(pressedAt, pointedAt)];
+    if (from && to - from > DRAG_MIN * (end - start)) chooseRange(from, to);
+    leave();
   };
   const leave = () => {
     pointedAt = 0;
+    pressedAt = 0;
     redraw();
   };
   const areas = series.map((one, index) => {
@@ -111,10 +118,11 @@ export function plot(name, series, written = number) {
         preserveAspectRatio: 'none',
         role: 'img',
         'aria-label': `${name}: ${values}`,
-        on: { pointermove: point, pointerleave: leave },
+        on: { pointermove: point, pointerdown: press, pointerup: release, pointerleave: leave },
       },
       areas,
       h('path.base', { d: `M0 ${HEIGHT}H${WIDTH}` }),
+      pressedAt ? h('path.dragged', { d: `M${x(pressedAt)} 0V${HEIGHT}H${x(pointedAt)}V0Z` }) : null,
       pointedAt && shown ? h('path.pointer', { d: `M${x(shown.at)} 0V${HEIGHT}` }) : null,
     ),
   );

@@ -1,105 +1,91 @@
 //! `skep dashboard` with a real daemon, in a real browser.
 
 use std::{
-    io::{BufRead as _, BufReader, Lines, Write as _},
-    net::TcpStream,
+    io::{BufRead as _, BufReader, Write as _},
     path::Path,
-    process::{Child, ChildStdout, Command, Stdio},
+    process::{Command, Stdio},
     time::{Duration, Instant},
 };
 
 use skep_testkit::{
+    dashboard_process::Dashboard,
     packages::node_packages,
     requirements::{missing_programs, skipped},
-    skepd_process::{Skepd, SkepdOptions},
+    skepd_process::{Skepd, SkepdCluster, SkepdOptions},
 };
 
-use crate::skepd::{Daemon, SKEP, programs, text};
+use crate::skepd::{Daemon, SKEP, programs};
 
 /// The browser's driver and the accessibility check.
 const PACKAGES: [&str; 2] = ["playwright-core@1.66.0", "axe-core@4.14.1"];
 /// Time for a change to arrive, on a busy machine.
 const ARRIVAL_TIME_MAX: Duration = Duration::from_secs(30);
-const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../dashboard/tests/pages.js");
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../dashboard/tests");
 
-struct Dashboard {
-    process: Child,
-    printed: Lines<BufReader<ChildStdout>>,
+/// A dashboard for this socket, and the command that uses it in a browser; `None` if the test is skipped.
+fn in_browser(script: &str, socket: &Path) -> Option<(Dashboard, Command)> {
+    if skipped(missing_programs("tests in a browser", &["chromium", "node", "npm"])) {
+        return None;
+    }
+    let packages = node_packages(Path::new(env!("CARGO_TARGET_TMPDIR")), "browser", &PACKAGES)?;
+    let mut dashboard = Dashboard::start(Path::new(SKEP), socket).unwrap();
+    let path = format!("{}:{}", programs().display(), std::env::var("PATH").unwrap());
+    let mut command = Command::new("node");
+    command.arg(Path::new(SCRIPTS).join(script)).arg(dashboard.link().unwrap()).arg(packages);
+    command.env_clear().env("PATH", path).env("SKEP_SOCKET", socket);
+    Some((dashboard, command))
 }
 
-impl Dashboard {
-    fn start(socket: &Path) -> Dashboard {
-        let mut process = Command::new(SKEP)
-            .env_clear()
-            .env("SKEP_SOCKET", socket)
-            .args(["dashboard", "--listen", "127.0.0.1:0"])
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let printed = BufReader::new(process.stdout.take().unwrap()).lines();
-        Dashboard { process, printed }
-    }
-
-    /// The link that is printed next.
-    fn link(&mut self) -> String {
-        let line = self.printed.next().unwrap().unwrap();
-        line.split_once(": ").unwrap().1.to_owned()
-    }
-}
-
-/// The answer to a request, as lines.
-fn ask(host: &str, request: &str, headers: &str, body: &str) -> Lines<BufReader<TcpStream>> {
-    let mut stream = TcpStream::connect(host).unwrap();
-    stream.set_read_timeout(Some(ARRIVAL_TIME_MAX)).unwrap();
-    let length = body.len();
-    write!(
-        stream,
-        "{request} HTTP/1.1\r\nHost: {host}\r\n{headers}Content-Length: {length}\r\n\r\n{body}"
-    )
-    .unwrap();
-    BufReader::new(stream).lines()
-}
-
-impl Drop for Dashboard {
-    fn drop(&mut self) {
-        // It may have exited already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
+fn check_with_workers(script: &str, workers: u32) {
+    let daemon = Daemon::with_workers(workers);
+    let Some((_dashboard, mut command)) = in_browser(script, daemon.socket()) else { return };
+    let used = command.output().unwrap();
+    print!("{}", String::from_utf8_lossy(&used.stdout));
+    assert!(used.status.success(), "{}", String::from_utf8_lossy(&used.stderr));
 }
 
 #[test]
 fn a_person_uses_it_in_a_browser() {
-    if skipped(missing_programs("tests in a browser", &["chromium", "node", "npm"])) {
-        return;
+    check_with_workers("pages.js", 5);
+}
+
+#[test]
+fn every_page_shows_a_thousand_workers() {
+    check_with_workers("large.js", 1_000);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_page_tells_of_outages_and_recovers() {
+    let mut cluster = SkepdCluster::form(&programs().join("skepd"), 3).await.unwrap();
+    let own = (cluster.leader().await.unwrap() + 1) % 3;
+    let socket = cluster.managers[own].control();
+    let Some((dashboard, mut command)) = in_browser("outages.js", &socket) else { return };
+    let mut script = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut answers = script.stdin.take().unwrap();
+    for asked in BufReader::new(script.stdout.take().unwrap()).lines() {
+        let mut affected = own;
+        match asked.unwrap().as_str() {
+            "freeze the dashboard" => dashboard.freeze(),
+            "thaw the dashboard" => dashboard.thaw(),
+            "kill the daemon" => cluster.managers[own].kill(),
+            "restart the daemon" => cluster.managers[own].restart().await.unwrap(),
+            "kill the leader" => {
+                affected = cluster.leader().await.unwrap();
+                cluster.managers[affected].kill();
+            }
+            other => panic!("the script asks to {other}"),
+        }
+        writeln!(answers, "{}", cluster.managers[affected].name()).unwrap();
     }
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(packages) = node_packages(folder, "browser", &PACKAGES) else { return };
-    let daemon = Daemon::with_workers(5);
-    let mut dashboard = Dashboard::start(daemon.socket());
-    let command = format!("node {SCRIPT} '{}' {}", dashboard.link(), packages.display());
-    let used = daemon.run(&command);
-    assert!(used.status.success(), "{}", text(&used));
+    assert!(script.wait().unwrap().success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_goes_on_when_the_daemon_is_back() {
     let options = SkepdOptions::new(programs().join("skepd"), "manager-1").argument("--init");
     let mut skepd = Skepd::start(options).await.unwrap();
-    let mut dashboard = Dashboard::start(&skepd.control());
-    let link = dashboard.link();
-    let (host, secret) = link.strip_prefix("http://").unwrap().split_once("/#").unwrap();
-
-    let headers = format!("Origin: http://{host}\r\nContent-Type: application/json\r\n");
-    let body = format!("{{\"secret\":\"{secret}\"}}");
-    let mut answer = ask(host, "POST /api/session", &headers, &body);
-    let cookie = answer.find_map(|line| {
-        line.unwrap()
-            .strip_prefix("set-cookie: ")
-            .map(|cookie| cookie.split(';').next().unwrap().to_owned())
-    });
-    let headers = format!("Cookie: {}\r\n", cookie.unwrap());
-    let mut changes = ask(host, "GET /api/live", &headers, "");
+    let mut dashboard = Dashboard::start(Path::new(SKEP), &skepd.control()).unwrap();
+    let mut changes = dashboard.changes().unwrap().lines();
     // There is a sign of life every five seconds, so reading alone never times out.
     let mut until = |what: &str| {
         let deadline = Instant::now() + ARRIVAL_TIME_MAX;

@@ -6,13 +6,20 @@
 
 use std::{collections::HashSet, time::Duration};
 
+use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use serde::Serialize;
 use skep_docker::backend::Backend;
-use skep_proto::swarmkit::{
-    self, Meta, Task, WatchActionKind, WatchRequest, object::Object as Of, watch_message::Event,
+use skep_proto::{
+    skep::{
+        TaskSummary, WatchSummariesRequest, WatchSummariesResponse,
+        summaries_client::SummariesClient,
+    },
+    swarmkit::{
+        self, Meta, WatchActionKind, WatchRequest, object::Object as Of, watch_message::Event,
+    },
 };
 use tokio::time::sleep;
-use tonic::Status;
+use tonic::{Code, Status, transport::Channel};
 
 use super::{
     Live, rows,
@@ -33,9 +40,9 @@ const STORED: [Kind; 7] = [
 ];
 
 /// Keeps the rows of all objects up to date.
-pub async fn run(live: Live, backend: Backend) {
+pub async fn run(live: Live, channel: Channel) {
     loop {
-        let error = match follow(&live, &backend).await {
+        let error = match follow(&live, &channel).await {
             Ok(()) => "the stream of changes has ended".to_owned(),
             Err(status) => status.message().to_owned(),
         };
@@ -56,11 +63,26 @@ fn set_error(live: &Live, error: &str) {
     });
 }
 
-async fn follow(live: &Live, backend: &Backend) -> Result<(), Status> {
-    let mut stream = backend.watch().watch(WatchRequest::default()).await?.into_inner();
+type Changes = BoxStream<'static, Result<WatchSummariesResponse, Status>>;
+
+/// Opens the stream of changes. A daemon of an earlier release only has one with whole tasks.
+async fn changes(channel: &Channel, backend: &Backend) -> Result<Changes, Status> {
+    match SummariesClient::new(channel.clone()).watch_summaries(WatchSummariesRequest {}).await {
+        Err(status) if status.code() == Code::Unimplemented => {
+            let stream = backend.watch().watch(WatchRequest::default()).await?.into_inner();
+            let whole = |events| WatchSummariesResponse { events, tasks: Vec::new() };
+            Ok(stream.map_ok(move |message| whole(message.events)).boxed())
+        }
+        opened => Ok(opened?.into_inner().boxed()),
+    }
+}
+
+async fn follow(live: &Live, channel: &Channel) -> Result<(), Status> {
+    let backend = Backend::new(channel.clone());
+    let mut stream = changes(channel, &backend).await?;
     // The first message is empty: everything that is committed from now on follows it.
-    stream.message().await?;
-    let objects = list(backend).await?;
+    stream.try_next().await?;
+    let objects = list(&backend).await?;
     live.change(|tables| {
         let ids: HashSet<(Kind, &str)> =
             objects.iter().filter_map(identity).map(|(kind, id, _)| (kind, id)).collect();
@@ -70,8 +92,11 @@ async fn follow(live: &Live, backend: &Backend) -> Result<(), Status> {
     });
     drop(objects);
     set_error(live, "");
-    while let Ok(Some(message)) = stream.message().await {
-        live.change(|tables| message.events.iter().for_each(|event| apply(tables, event)));
+    while let Ok(Some(message)) = stream.try_next().await {
+        live.change(|tables| {
+            message.events.iter().for_each(|event| apply(tables, event));
+            message.tasks.iter().for_each(|task| apply_task(tables, task));
+        });
     }
     Ok(())
 }
@@ -115,17 +140,22 @@ fn apply(tables: &mut Tables, event: &Event) {
     let Some(object) = event.object.as_ref().and_then(|object| object.object.as_ref()) else {
         return;
     };
-    if event.action() == WatchActionKind::WatchActionRemove {
-        if let Some((kind, id, _)) = identity(object) {
-            tables.remove(kind, id);
-        }
-        return;
-    }
-    let is_new = event.action() == WatchActionKind::WatchActionCreate;
     if let Of::Task(task) = object {
-        tables.restarts.see(task, is_new);
+        apply_task(tables, &TaskSummary::of(task, event.action()));
+    } else if event.action() != WatchActionKind::WatchActionRemove {
+        set(tables, object);
+    } else if let Some((kind, id, _)) = identity(object) {
+        tables.remove(kind, id);
     }
-    set(tables, object);
+}
+
+fn apply_task(tables: &mut Tables, task: &TaskSummary) {
+    if task.action() == WatchActionKind::WatchActionRemove {
+        tables.remove(Kind::Task, &task.id);
+    } else {
+        tables.restarts.see(task, task.action() == WatchActionKind::WatchActionCreate);
+        set_task(tables, task);
+    }
 }
 
 fn set(tables: &mut Tables, object: &Of) {
@@ -139,13 +169,13 @@ fn set(tables: &mut Tables, object: &Of) {
         Of::Network(network) => tables.set(kind, id, version, phase, &rows::network(network)),
         Of::Secret(secret) => tables.set(kind, id, version, phase, &rows::secret(secret)),
         Of::Config(config) => tables.set(kind, id, version, phase, &rows::config(config)),
-        Of::Task(task) => set_task(tables, task, version),
+        Of::Task(task) => set_task(tables, &TaskSummary::of(task, WatchActionKind::default())),
         Of::Volume(_) | Of::Resource(_) | Of::Extension(_) => {}
     }
 }
 
-fn set_task(tables: &mut Tables, task: &Task, version: u64) {
-    tables.set(Kind::Task, &task.id, version, rows::phase(task), &rows::task(task));
+fn set_task(tables: &mut Tables, task: &TaskSummary) {
+    tables.set(Kind::Task, &task.id, task.version, rows::phase(task), &rows::task(task));
     // Failures are remembered for longer than their tasks.
     if let Some((key, failure)) = rows::failure(task)
         && !tables.has(Kind::Event, &key)

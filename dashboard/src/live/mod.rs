@@ -70,7 +70,7 @@ impl Live {
         let live = Live::new();
         let backend = Backend::new(channel.clone());
         tasks.spawn(live.clone().publish());
-        tasks.spawn(follow::run(live.clone(), backend.clone()));
+        tasks.spawn(follow::run(live.clone(), channel.clone()));
         tasks.spawn(timeline::run(live.clone(), backend.clone()));
         tasks.spawn(poll::ask_leader(live.clone(), backend));
         tasks.spawn(poll::run(live.clone(), channel));
@@ -114,6 +114,7 @@ impl Live {
             live: self.clone(),
             published: self.published.subscribe(),
             position: last.and_then(Position::parse),
+            silence: Duration::ZERO,
         };
         let batches = stream::unfold(browser, |mut browser| async {
             let frames = browser.next().await;
@@ -131,16 +132,19 @@ struct Browser {
     live: Live,
     published: watch::Receiver<()>,
     position: Option<Position>,
+    /// How long it may hear nothing. One that is back and has missed nothing learns that at once.
+    silence: Duration,
 }
 
 impl Browser {
     async fn next(&mut self) -> Vec<Bytes> {
         self.published.mark_unchanged();
+        let silence = std::mem::replace(&mut self.silence, BEAT);
         let frames = self.frames();
         if !frames.is_empty() {
             return frames;
         }
-        match timeout(BEAT, self.published.changed()).await {
+        match timeout(silence, self.published.changed()).await {
             Ok(_) => self.frames(),
             Err(_) => vec![format!("event: beat\ndata: {}\n\n", unix_ms(SystemTime::now())).into()],
         }
@@ -224,6 +228,8 @@ mod tests {
         let mut second = Box::pin(live.stream(Some(last)));
         let frame = next(&mut second).await;
         assert!(frame.ends_with("data: {\"node\":{\"b\":\"b\"}}\n\n"), "{frame}");
+        let mut current = Box::pin(live.stream(Some(id(&frame))));
+        assert!(timeout(PAUSE, next(&mut current)).await.unwrap().starts_with("event: beat\n"));
         // One of another run of the dashboard.
         let mut other = Box::pin(live.stream(Some("1.1")));
         assert!(next(&mut other).await.starts_with("event: start\n"));

@@ -1,5 +1,5 @@
-//! What the store does not have, so that the daemon has to be asked: its own state, the raft group, and addresses in use. The
-//! answers come from memory. Also takes the samples for plots.
+//! What the store does not have, so that the daemon has to be asked: its own state, the raft group, and addresses in use.
+//! Also takes the samples for plots.
 
 use std::time::{Duration, SystemTime};
 
@@ -13,7 +13,7 @@ use skep_proto::{
     },
     swarmkit::{ListNodesRequest, NodeRole, list_nodes_request::Filters},
 };
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tonic::{Status, transport::Channel};
 
 use super::{
@@ -26,8 +26,12 @@ use super::{
 const PERIOD: Duration = Duration::from_secs(1);
 /// Time for an answer: the daemon has it in memory, on this machine.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
-/// Periods between two questions for addresses, which the leader has to count.
-const USAGE_PERIODS: u32 = 5;
+/// The leader looks at all tasks to count addresses. The next question waits so many times as long as the last one took …
+const USAGE_REST: u32 = 1_000;
+/// … but at least this long …
+const USAGE_PAUSE_MIN: Duration = Duration::from_secs(5);
+/// … and at most this long.
+const USAGE_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Periods between two samples.
 const SAMPLE_PERIODS: u32 = 10;
 
@@ -60,11 +64,14 @@ pub async fn run(live: Live, channel: Channel) {
 pub async fn ask_leader(live: Live, backend: Backend) {
     let mut ticks = interval(PERIOD);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    for number in 0_u32.. {
+    let mut usage_due = Instant::now();
+    loop {
         ticks.tick().await;
-        if number % USAGE_PERIODS == 0 {
-            // The next answer may come; the old numbers stay.
-            let _ = set_usage(&live, &backend).await;
+        let asked = Instant::now();
+        if asked >= usage_due {
+            // After an error the old numbers stay.
+            let rest = set_usage(&live, &backend).await.map(|()| USAGE_REST * asked.elapsed());
+            usage_due = asked + rest.unwrap_or_default().clamp(USAGE_PAUSE_MIN, USAGE_PAUSE_MAX);
         }
         let filters = Filters { roles: vec![NodeRole::Manager.into()], ..Filters::default() };
         let request = ListNodesRequest { filters: Some(filters) };

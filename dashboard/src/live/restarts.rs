@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use skep_proto::swarmkit::{Task, TaskState};
+use skep_proto::{skep::TaskSummary, swarmkit::TaskState};
 
 /// Places of tasks that are remembered. If more have ended and were not replaced, all are forgotten.
 const ENDED_MAX: usize = 100_000;
@@ -11,7 +11,7 @@ const ENDED_MAX: usize = 100_000;
 #[derive(PartialEq, Eq, Hash)]
 struct Place(String, u64, String);
 
-fn place(task: &Task) -> Place {
+fn place(task: &TaskSummary) -> Place {
     let node = if task.slot == 0 { task.node_id.clone() } else { String::new() };
     Place(task.service_id.clone(), task.slot, node)
 }
@@ -26,16 +26,15 @@ pub struct Restarts {
 
 impl Restarts {
     /// Takes note of a task that was created or has changed.
-    pub fn see(&mut self, task: &Task, is_new: bool) {
-        let version = task.spec_version.unwrap_or_default().index;
+    pub fn see(&mut self, task: &TaskSummary, is_new: bool) {
+        let version = task.spec_version;
         if is_new {
             let was = self.ended.remove(&place(task));
             self.count += u64::from(was == Some(version));
             return;
         }
-        let state = task.status.as_ref().map(|status| status.state()).unwrap_or_default();
         let has_ended =
-            matches!(state, TaskState::Complete | TaskState::Failed | TaskState::Rejected);
+            matches!(task.state(), TaskState::Complete | TaskState::Failed | TaskState::Rejected);
         if has_ended && task.desired_state <= TaskState::Running as i32 {
             if self.ended.len() >= ENDED_MAX {
                 self.ended.clear();
@@ -52,29 +51,24 @@ impl Restarts {
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::swarmkit::{TaskStatus, Version};
-
     use super::*;
 
-    fn task(slot: u64, version: u64, state: TaskState, desired: TaskState) -> Task {
-        let mut status = TaskStatus::default();
-        status.set_state(state);
-        let mut task = Task {
+    fn task(slot: u64, version: u64, state: TaskState, desired: TaskState) -> TaskSummary {
+        TaskSummary {
             service_id: "web".into(),
             slot,
-            spec_version: Some(Version { index: version }),
-            status: Some(status),
+            spec_version: version,
+            state: state.into(),
+            desired_state: desired.into(),
             ..Default::default()
-        };
-        task.set_desired_state(desired);
-        task
+        }
     }
 
     #[test]
     fn only_what_ended_by_itself_is_restarted() {
         use TaskState::{Failed, New, Running, Shutdown};
         let mut restarts = Restarts::default();
-        let mut after = |task: Task, is_new| {
+        let mut after = |task: TaskSummary, is_new| {
             restarts.see(&task, is_new);
             restarts.count()
         };

@@ -9,9 +9,11 @@ use skep_docker::shapes::words;
 use skep_proto::{
     lost_nodes::held_reason,
     prost_types::Timestamp,
+    skep::TaskSummary,
+    summary::{image, reservations},
     swarmkit::{
-        Annotations, Cluster, Config, Meta, Network, Node, NodeRole, PortConfig, Resources, Secret,
-        Service, Task, TaskSpec, TaskState, service_spec::Mode, task_spec::Runtime,
+        Annotations, Cluster, Config, Meta, Network, Node, NodeRole, PortConfig, Secret, Service,
+        TaskSpec, TaskState, service_spec::Mode, task_spec::Runtime,
     },
 };
 
@@ -138,20 +140,6 @@ fn until(pem: &[u8]) -> i64 {
     parsed.first().map_or(0, |certificate| unix_ms(certificate.not_after))
 }
 
-fn reservations(spec: &TaskSpec) -> Resources {
-    spec.resources.as_ref().and_then(|all| all.reservations.clone()).unwrap_or_default()
-}
-
-/// The image without the digest, which people do not read.
-fn image(spec: &TaskSpec) -> &str {
-    match &spec.runtime {
-        Some(Runtime::Container(container)) => {
-            container.image.split_once('@').map_or(&container.image, |(name, _)| name)
-        }
-        _ => "",
-    }
-}
-
 #[derive(Serialize)]
 struct Port {
     published: u32,
@@ -208,7 +196,7 @@ pub fn service(service: &Service) -> impl Serialize + '_ {
         _ => None,
     };
     let mode = spec.and_then(|spec| spec.mode.as_ref());
-    let reserved = reservations(task);
+    let reserved = reservations(task).cloned().unwrap_or_default();
     let checks = container.and_then(|container| container.healthcheck.as_ref());
     let index = |version: &Option<skep_proto::swarmkit::Version>| version.unwrap_or_default().index;
     Row {
@@ -246,33 +234,25 @@ pub fn service(service: &Service) -> impl Serialize + '_ {
 }
 
 /// A task, as a list: there can be tens of thousands. `types.js` names the places.
-pub fn task(task: &Task) -> impl Serialize + '_ {
-    let status = task.status.as_ref();
-    let reserved = task.spec.as_deref().map(reservations).unwrap_or_default();
-    let state = status.map_or(0, |status| status.state);
-    // While it waits, the message says for what.
-    let message = status.map_or("", |status| match status.err.as_str() {
-        "" if state < TaskState::Assigned as i32 => &status.message,
-        err => err,
-    });
+pub fn task(task: &TaskSummary) -> impl Serialize + '_ {
     (
         &task.service_id,
         task.slot,
         &task.node_id,
-        state,
+        task.state,
         task.desired_state,
-        ms(status.and_then(|status| status.timestamp.as_ref())),
-        task.spec_version.unwrap_or_default().index,
-        task.spec.as_deref().map_or("", image),
-        reserved.nano_cpus,
-        reserved.memory_bytes,
-        brief(message),
+        ms(task.since.as_ref()),
+        task.spec_version,
+        &task.image,
+        task.reserved_nano_cpus,
+        task.reserved_memory_bytes,
+        brief(&task.reason),
     )
 }
 
 /// How a task counts in plots.
-pub fn phase(task: &Task) -> Phase {
-    let state = task.status.as_ref().map_or(0, |status| status.state);
+pub fn phase(task: &TaskSummary) -> Phase {
+    let state = task.state;
     if task.desired_state > TaskState::Complete as i32 || state > TaskState::Running as i32 {
         Phase::Ended
     } else if state == TaskState::Running as i32 {
@@ -285,7 +265,7 @@ pub fn phase(task: &Task) -> Phase {
 }
 
 /// The failure of a task, for the timeline; nothing if it has not failed.
-pub fn failure(task: &Task) -> Option<(String, impl Serialize + '_)> {
+pub fn failure(task: &TaskSummary) -> Option<(String, impl Serialize + '_)> {
     #[derive(Serialize)]
     struct Row<'t> {
         at: i64,
@@ -297,20 +277,19 @@ pub fn failure(task: &Task) -> Option<(String, impl Serialize + '_)> {
         node: &'t str,
         error: Cow<'t, str>,
     }
-    let status = task.status.as_ref()?;
-    if !matches!(status.state(), TaskState::Failed | TaskState::Rejected) {
+    if !matches!(task.state(), TaskState::Failed | TaskState::Rejected) {
         return None;
     }
-    let at = ms(status.timestamp.as_ref());
+    let at = ms(task.since.as_ref());
     let row = Row {
         at,
         kind: "task",
-        action: words::task_state(status.state()),
+        action: words::task_state(task.state()),
         id: &task.id,
         service: &task.service_id,
         slot: task.slot,
         node: &task.node_id,
-        error: brief(if status.err.is_empty() { &status.message } else { &status.err }),
+        error: brief(&task.reason),
     };
     Some((format!("{at:015} {}", task.id), row))
 }
@@ -374,18 +353,19 @@ pub fn cluster(cluster: &Cluster) -> impl Serialize + use<> {
 mod tests {
     use serde_json::json;
     use skep_proto::swarmkit::{
-        ContainerSpec, ReplicatedService, SecretSpec, ServiceSpec, TaskStatus,
+        ContainerSpec, ReplicatedService, SecretSpec, ServiceSpec, Task, TaskStatus,
+        WatchActionKind,
     };
 
     use super::*;
 
-    fn task_in(state: TaskState, desired: TaskState, err: &str) -> Task {
+    fn task_in(state: TaskState, desired: TaskState, err: &str) -> TaskSummary {
         let mut status =
             TaskStatus { err: err.into(), message: "said".into(), ..Default::default() };
         status.set_state(state);
         let mut task = Task { id: "t".into(), status: Some(status), ..Default::default() };
         task.set_desired_state(desired);
-        task
+        TaskSummary::of(&task, WatchActionKind::WatchActionUpdate)
     }
 
     #[test]
@@ -406,7 +386,7 @@ mod tests {
 
     #[test]
     fn a_task_says_why_it_waits_or_failed() {
-        let said = |task_: &Task| serde_json::to_value(task(task_)).unwrap()[10].clone();
+        let said = |task_: &TaskSummary| serde_json::to_value(task(task_)).unwrap()[10].clone();
         assert_eq!(said(&task_in(TaskState::Pending, TaskState::Running, "")), "said");
         assert_eq!(said(&task_in(TaskState::Running, TaskState::Running, "")), "");
         let failed = task_in(TaskState::Failed, TaskState::Running, "exit 1");

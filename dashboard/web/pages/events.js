@@ -6,9 +6,8 @@
 import { h } from '../dom.js';
 import { glyph } from '../icons.js';
 import { choice, filterField, heading, linkTo, matcher } from '../parts.js';
-import { range, rangeChoice } from '../plot.js';
+import { contains, range, rangeChoice } from '../range.js';
 import { chosen } from '../route.js';
-import { now } from '../live.js';
 import { computed, swarm } from '../swarm.js';
 import { count, table } from '../table.js';
 import { capitalized, clock, plural, time } from '../words.js';
@@ -75,14 +74,14 @@ function text(event) {
 const lines = computed((tables) => {
   const matches = matcher(chosen('q'));
   const kind = chosen('kind');
-  const start = now() - range();
+  const within = range();
   const nameOf = (/** @type {SwarmEvent} */ event) =>
     event.changes?.name ??
     `${tables.service.get(event.service ?? '')?.name} ${tables.node.get(event.node ?? '')?.name}`;
   const events = [...tables.event.values()]
     .filter(
       (event) =>
-        event.at >= start &&
+        contains(within, event.at) &&
         (!kind || event.kind === kind) &&
         matches(`${event.kind} ${event.action} ${nameOf(event)} ${event.error ?? changed(event.changes ?? {})}`),
     )

@@ -17,9 +17,10 @@ import {
 } from '../health.js';
 import { glyph } from '../icons.js';
 import { heading, nothing, section, shares, usage, when } from '../parts.js';
-import { plot, rangeChoice } from '../plot.js';
+import { plot } from '../plot.js';
+import { rangeChoice } from '../range.js';
 import { problems } from '../problems.js';
-import { path } from '../route.js';
+import { chosen, path } from '../route.js';
 import { computed, swarm } from '../swarm.js';
 import { ASSIGNED, RUNNING, bytes, cpus, number, plural } from '../words.js';
 
@@ -224,6 +225,7 @@ export function overviewPage() {
         plot('Restarts', [{ name: 'restarts', level: 'bad', isCount: true, value: (sample) => sample.restarts }]),
         plot('Writes a second', [{ name: 'writes', level: 'plain', value: (sample) => sample.writes }]),
         plot('Elections', [{ name: 'elections', level: 'warn', isCount: true, value: (sample) => sample.elections }]),
+        h('a', { href: path('events', '', chosen('range') ? { range: chosen('range') } : {}) }, 'Events in this time'),
       ),
       h(
         'div',

@@ -1,0 +1,77 @@
+// What the scripts with a real browser share. Their arguments: the dashboard's link, and the folder with the packages.
+// `skep` is on the path, and SKEP_SOCKET is the swarm's. They end with an error if something is not as it should be.
+
+import { execFileSync } from 'node:child_process';
+import { createRequire } from 'node:module';
+
+/** @import {Browser, BrowserContext, Page} from 'playwright-core' */
+
+export const [link, packages] = process.argv.slice(2);
+const require = createRequire(`${packages}/`);
+/** @type {import('playwright-core')} */
+const { chromium } = require('playwright-core');
+export const axe = require.resolve('axe-core');
+
+/** On a busy machine everything takes longer. */
+const TIME_MAX = 30_000;
+export const PATHS = [
+  '/',
+  '/topology',
+  '/services',
+  '/stacks',
+  '/tasks',
+  '/nodes',
+  '/networks',
+  '/secrets',
+  '/configs',
+  '/managers',
+  '/events',
+  '/logs',
+];
+
+/** Runs `skep` as another client. @param {...string} words */
+export const skep = (...words) => execFileSync('skep', words, { encoding: 'utf8' }).trim();
+
+/** What the browser complained about. @type {string[]} */
+export const complaints = [];
+
+/** @param {BrowserContext} context */
+export async function open(context) {
+  const page = await context.newPage();
+  page.setDefaultTimeout(TIME_MAX);
+  page.on('pageerror', (error) => complaints.push(`${page.url()}: ${error.stack}`));
+  page.on('dialog', (dialog) => complaints.push(`a script of others ran: ${dialog.message()}`));
+  page.on('console', (message) => message.type() === 'error' && complaints.push(`${page.url()}: ${message.text()}`));
+  return page;
+}
+
+/** Loads a page, and waits until it shows the swarm. @param {Page} page @param {string} path */
+export async function visit(page, path) {
+  await page.goto(new URL(path, link).href);
+  await page.locator('main h1').waitFor();
+}
+
+/** Runs `use` with a page that is signed in. @param {(page: Page, browser: Browser) => Promise<void>} use */
+export async function inBrowser(use) {
+  const isRoot = process.getuid?.() === 0;
+  const browser = await chromium.launch({
+    executablePath: '/usr/bin/chromium',
+    args: [
+      '--disable-gpu',
+      '--disable-quic',
+      '--no-first-run',
+      '--disable-background-networking',
+      '--disable-component-update',
+      '--disable-sync',
+      ...(isRoot ? ['--no-sandbox'] : []),
+    ],
+  });
+  try {
+    const context = await browser.newContext();
+    const page = await open(context);
+    await visit(page, link);
+    await use(page, browser);
+  } finally {
+    await browser.close();
+  }
+}

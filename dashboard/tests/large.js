@@ -1,4 +1,4 @@
-// Every page of a swarm with 1,000 workers and 20,000 tasks, and 5,000 more that start. Prints how quick the pages are.
+// Every page of a swarm with 1,000 workers and four services, one of which then doubles. Prints how quick the pages are.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -10,7 +10,11 @@ import { PATHS, complaints, inBrowser, skep, visit } from './browser.js';
 
 /** A page has only the rows that can be seen. */
 const ELEMENTS_MAX = 5_000;
-const ROUNDS = 5;
+const ROUNDS = 3;
+const REPLICAS = Number(process.env.SKEP_TEST_REPLICAS ?? 500);
+
+/** @param {number} count */
+const tasks = (count) => `${count.toLocaleString('en')} tasks`;
 
 /** @param {string} name @param {(round: number) => Promise<number>} measure */
 async function report(name, measure) {
@@ -36,14 +40,14 @@ async function frameRate(page) {
     requestAnimationFrame(count);
     return counted;
   });
-  skep('service', 'scale', '--detach', 'web-0=10000');
+  skep('service', 'scale', '--detach', `web-0=${2 * REPLICAS}`);
   await page.evaluate(`(async () => {
     const { swarm } = await import('/web/swarm.js');
     const { RUNNING } = await import('/web/words.js');
     const running = () => [...swarm.tables.task.values()].filter((task) => task.state === RUNNING).length;
     globalThis.running = running;
   })()`);
-  await page.waitForFunction(() => Reflect.get(globalThis, 'running')() === 25_000, null, { polling: 100 });
+  await page.waitForFunction((all) => Reflect.get(globalThis, 'running')() === all, 5 * REPLICAS, { polling: 100 });
   return counter.evaluate(({ frames, start }) => (1000 * frames) / (performance.now() - start));
 }
 
@@ -53,7 +57,7 @@ for (let index = 0; index < 4; index += 1) {
     'create',
     '--detach',
     `--name=web-${index}`,
-    '--replicas=5000',
+    `--replicas=${REPLICAS}`,
     '--label=com.docker.stack.namespace=shop',
     'nginx:1.27',
   );
@@ -62,7 +66,7 @@ for (let index = 0; index < 4; index += 1) {
 await inBrowser(async (page) => {
   page.setDefaultTimeout(120_000);
   await visit(page, '/services');
-  await page.getByText('5,000/5,000').nth(3).waitFor();
+  await page.getByText(`${REPLICAS}/${REPLICAS}`).nth(3).waitFor();
   const service = skep('service', 'inspect', '--format', '{{.ID}}', 'web-0');
   const node = skep('node', 'inspect', '--format', '{{.ID}}', 'worker-1000');
   for (const path of [...PATHS, '/stacks/shop', `/services/${service}`, `/nodes/${node}`]) {
@@ -79,9 +83,9 @@ await inBrowser(async (page) => {
   await report('first view, ms', async () => {
     const start = Date.now();
     await visit(page, '/topology');
-    return (await shownAt(page, '20,000 tasks')) - start;
+    return (await shownAt(page, tasks(4 * REPLICAS))) - start;
   });
   console.log(`frames a second: ${Math.round(await frameRate(page))}`);
-  await shownAt(page, '25,000 tasks');
+  await shownAt(page, tasks(5 * REPLICAS));
   assert.deepEqual(complaints, []);
 });

@@ -33,6 +33,7 @@ fn in_browser(script: &str, socket: &Path) -> Option<(Dashboard, Command)> {
     let mut command = Command::new("node");
     command.arg(Path::new(SCRIPTS).join(script)).arg(dashboard.link().unwrap()).arg(packages);
     command.env_clear().env("PATH", path).env("SKEP_SOCKET", socket);
+    command.envs(std::env::vars_os().filter(|(name, _)| name == "SKEP_TEST_REPLICAS"));
     Some((dashboard, command))
 }
 

@@ -550,3 +550,25 @@ async fn thousands_of_calls_that_were_given_up_do_not_break_the_connection_to_th
     assert_eq!(answer.code(), Code::Ok, "{}", answer.status);
     assert!(!stream.is_finished(), "{:?}", stream.await.map(|answer| answer.status));
 }
+
+/// A new leader refuses for a few milliseconds, and nothing tells its followers when that ends.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_is_not_ready_is_asked_again_soon() {
+    let home = Cluster::new("cluster-1");
+    let calls = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
+    let starting = tower::service_fn(move |_| {
+        let status = match calls.fetch_add(1, std::sync::atomic::Ordering::Relaxed) {
+            // More attempts than fit into the deadline at the usual interval.
+            ..6 => tonic::Status::unavailable("this manager is not the leader of the raft group"),
+            _ => tonic::Status::ok(""),
+        };
+        std::future::ready(Ok(status.into_http()))
+    });
+    let leader = Manager::start(home.node("manager-1", Role::Manager), starting).await;
+    let follower = Manager::start(home.node("manager-2", Role::Manager), Script::default()).await;
+    follower.leader.set_remote(&leader.addr);
+    let worker = channel(&home.node("worker-1", Role::Worker), &follower.addr);
+    let path = "/docker.swarmkit.v1.Dispatcher/Heartbeat";
+    let answer = within("an answer", call(&worker, path, &[("grpc-timeout", "3S")])).await;
+    assert_eq!(answer.code(), Code::Ok, "{}", answer.status);
+}

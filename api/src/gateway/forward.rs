@@ -56,6 +56,9 @@ pub const STREAM_RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Delay between attempts without a notification of a leader change; the same as SwarmKit's.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// The first delay after a refusal; it doubles up to [`RETRY_INTERVAL`]. A new leader refuses writes until its first entry
+/// is committed, and its followers are not notified of that.
+const REFUSED_RETRY_DELAY: Duration = Duration::from_millis(5);
 
 const REDIRECTED: &str = "more than one redirect to leader from: ";
 
@@ -125,6 +128,7 @@ where
     let body = tokio::time::timeout_at(until, collect(body))
         .await
         .map_err(|_| Status::deadline_exceeded("the request did not arrive in time"))??;
+    let mut refused_delay = REFUSED_RETRY_DELAY;
     loop {
         let changed = context.leader.changed();
         let leader = await_leader(&*context.leader, until).await?;
@@ -140,6 +144,10 @@ where
             )
             .map_err(Failure::Unknown),
         };
+        let mut delay = RETRY_INTERVAL;
+        if asked.is_ok() {
+            (delay, refused_delay) = (refused_delay, RETRY_INTERVAL.min(2 * refused_delay));
+        }
         let status = match asked {
             Ok(response) if was_redirected_again(&response) => Status::unavailable(match &leader {
                 Leader::Remote { addr, node_id } => {
@@ -159,7 +167,7 @@ where
             Err(Failure::Unknown(status)) if route.repeatable => status,
             Err(failure) => return Err(failure.into()),
         };
-        let next = Instant::now() + RETRY_INTERVAL;
+        let next = Instant::now() + delay;
         // A stopping manager waits for its successor, but not for one that may never come.
         if context.stop.as_ref().is_some_and(CancellationToken::is_cancelled) {
             again_until = soon;

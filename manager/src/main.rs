@@ -40,6 +40,8 @@ fn main() -> ExitCode {
         eprintln!("skepd: {error}");
         return ExitCode::from(2);
     }
+    // Two long lists would otherwise keep both threads of a small machine from raft, until another manager is elected.
+    skep_proto::codec::run_long_messages_with(|work| tokio::task::block_in_place(work));
     let result = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()

@@ -1,16 +1,40 @@
 //! The gRPC codec of the generated clients and servers.
 
-use std::marker::PhantomData;
+use std::{marker::PhantomData, sync::OnceLock};
 
+use bytes::Buf as _;
 use prost::Message;
-use tonic::codec::{BufferSettings, Codec};
-use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
+use tonic::{
+    Status,
+    codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
+};
+use tonic_prost::ProstCodec;
 
 /// Initial size of a call's buffer. It grows with the message. A stream keeps it until its end, and a manager has two
 /// streams for each worker, so tonic's 8 KiB would be a quarter of a session's memory.
 const BUFFER_BYTES: usize = 256;
 /// Encoded messages are sent at the latest when there are so many bytes; the same as tonic's.
 const YIELD_BYTES: usize = 32 * 1024;
+/// A larger message takes tens of milliseconds to encode or decode; a list of 100,000 tasks takes a second.
+const SHORT_MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// Calls a function that keeps its thread busy for long.
+pub type BlockingRunner = fn(&mut dyn FnMut());
+
+static BLOCKING_RUNNER: OnceLock<BlockingRunner> = OnceLock::new();
+
+/// Has this process encode and decode long messages within `runner`, which lets other tasks go on meanwhile. Only the
+/// program knows whether its runtime allows that. The first call counts.
+pub fn run_long_messages_with(runner: BlockingRunner) {
+    BLOCKING_RUNNER.get_or_init(|| runner);
+}
+
+fn run(bytes: usize, mut work: impl FnMut()) {
+    match BLOCKING_RUNNER.get() {
+        Some(runner) if bytes > SHORT_MESSAGE_BYTES_MAX => runner(&mut work),
+        _ => work(),
+    }
+}
 
 /// Protobuf, with small buffers.
 #[derive(Clone, Debug)]
@@ -33,14 +57,53 @@ where
 {
     type Encode = T;
     type Decode = U;
-    type Encoder = ProstEncoder<T>;
-    type Decoder = ProstDecoder<U>;
+    type Encoder = Self;
+    type Decoder = Self;
 
-    fn encoder(&mut self) -> Self::Encoder {
-        ProstCodec::<T, U>::raw_encoder(buffers())
+    fn encoder(&mut self) -> Self {
+        Self::default()
     }
 
-    fn decoder(&mut self) -> Self::Decoder {
-        ProstCodec::<T, U>::raw_decoder(buffers())
+    fn decoder(&mut self) -> Self {
+        Self::default()
+    }
+}
+
+impl<T: Message, U> Encoder for SmallBufferCodec<T, U> {
+    type Item = T;
+    type Error = Status;
+
+    fn encode(&mut self, mut message: T, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        let bytes = message.encoded_len();
+        run(bytes, || {
+            buffer.reserve(bytes);
+            message.encode_raw(buffer);
+            // Freeing a long list takes as long again.
+            message.clear();
+        });
+        Ok(())
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        buffers()
+    }
+}
+
+impl<T, U> Decoder for SmallBufferCodec<T, U>
+where
+    T: Message + Send + 'static,
+    U: Message + Default + Send + 'static,
+{
+    type Item = U;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
+        let (mut decoder, mut decoded) = (ProstCodec::<T, U>::raw_decoder(buffers()), Ok(None));
+        run(buffer.remaining(), || decoded = decoder.decode(buffer));
+        decoded
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        buffers()
     }
 }

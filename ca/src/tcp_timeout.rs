@@ -34,3 +34,22 @@ pub fn set(stream: &TcpStream) -> io::Result<()> {
     sockopt::set_tcp_user_timeout(stream, UNACKED_MAX.as_millis() as u32)?;
     Ok(())
 }
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use rustix::net::sockopt;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn several_probes_are_sent_before_an_idle_connection_is_given_up() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        set(&stream).unwrap();
+        let timeout = Duration::from_millis(sockopt::tcp_user_timeout(&stream).unwrap().into());
+        let fourth_probe =
+            sockopt::tcp_keepidle(&stream).unwrap() + 3 * sockopt::tcp_keepintvl(&stream).unwrap();
+        assert!(fourth_probe < timeout && sockopt::tcp_keepcnt(&stream).unwrap() >= 4);
+    }
+}

@@ -107,3 +107,39 @@ where
         buffers()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        cell::Cell,
+        pin::pin,
+        task::{Context, Poll, Waker},
+    };
+
+    use tonic::{Streaming, codec::EncodeBody, codegen::tokio_stream};
+
+    use super::*;
+
+    thread_local!(static RUNS: Cell<usize> = const { Cell::new(0) });
+
+    #[test]
+    fn only_long_messages_are_encoded_and_decoded_in_the_runner() {
+        run_long_messages_with(|work| {
+            RUNS.set(RUNS.get() + 1);
+            work();
+        });
+        for (bytes, runs) in [(1_000, 0), (SHORT_MESSAGE_BYTES_MAX + 1, 2)] {
+            let (sent, codec) = ("x".repeat(bytes), SmallBufferCodec::<String, String>::default());
+            let body = EncodeBody::new_client(
+                codec.clone(),
+                tokio_stream::once(Ok(sent.clone())),
+                None,
+                None,
+            );
+            let mut messages = Streaming::new_request(codec, body, None, Some(usize::MAX));
+            let received = pin!(messages.message()).poll(&mut Context::from_waker(Waker::noop()));
+            assert!(matches!(received, Poll::Ready(Ok(Some(text))) if text == sent));
+            assert_eq!(RUNS.take(), runs);
+        }
+    }
+}

@@ -55,6 +55,7 @@ const TABLE: &[(&str, Exposure, Exposure)] = &[
     ("skep.v1.Restore", Absent, Here),
     ("skep.v1.FormerMembers", Here, Absent),
     ("skep.v1.Scheduling", Here, Leader),
+    ("skep.v1.Sessions", Leader, Leader),
     ("skep.v1.Summaries", Absent, Here),
 ];
 
@@ -74,6 +75,7 @@ const REPEATABLE: &[&str] = &[
     "/skep.v1.Networks/Usage",
     "/skep.v1.Scheduling/Explain",
     "/skep.v1.Scheduling/Plan",
+    "/skep.v1.Sessions/Heartbeats",
 ];
 
 /// Unary methods that the leader answers from memory. They write nothing that could be refused because it does not lead any
@@ -82,6 +84,7 @@ const IN_MEMORY: &[&str] = &[
     "/docker.swarmkit.v1.Dispatcher/Heartbeat",
     "/docker.swarmkit.v1.Dispatcher/UpdateTaskStatus",
     "/docker.swarmkit.v1.Dispatcher/UpdateVolumeStatus",
+    "/skep.v1.Sessions/Heartbeats",
 ];
 
 /// The route of a method.

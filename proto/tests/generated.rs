@@ -36,6 +36,7 @@ const SOURCES: &[&str] = &[
     "skep/v1/networks.proto",
     "skep/v1/raft_stream.proto",
     "skep/v1/scheduling.proto",
+    "skep/v1/sessions.proto",
     "skep/v1/summaries.proto",
 ];
 

@@ -8,7 +8,7 @@
 //! never after the stream was opened, because its callers know how to start over. A call with a streaming request is
 //! never retried.
 //!
-//! **Stock leaders** do not support Skep's own services. Those answer from the cluster's state, so this manager answers
+//! **Stock leaders** do not support Skep's own services. Most answer from the cluster's state, so this manager answers
 //! the call itself.
 //!
 //! **A leader that stops responding** is waited for until another manager leads. Streams from it end then too.
@@ -39,7 +39,7 @@ use crate::{
     deadline,
     leader::Leader,
     metadata::{self, redirects},
-    routes::Route,
+    routes::{Exposure, Route},
 };
 
 /// Maximum size of a forwarded unary request including its frame header; SwarmKit's limit.
@@ -208,9 +208,10 @@ fn was_redirected_again(response: &Response<Body>) -> bool {
     })
 }
 
-/// Whether the leader is a stock manager that does not support the service.
+/// Whether the leader is a stock manager that does not support the service, and any manager can answer.
 fn is_unknown_to_leader(route: &Route, response: &Response<Body>) -> bool {
     route.is_ours()
+        && route.remote == Exposure::Here
         && Status::from_header_map(response.headers())
             .is_some_and(|status| status.code() == Code::Unimplemented)
 }

@@ -6,7 +6,7 @@ use futures::{
     FutureExt as _,
     future::{BoxFuture, Shared},
 };
-use http::Response;
+use http::{HeaderMap, Response};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status, body::Body};
@@ -93,6 +93,13 @@ pub(super) fn refused_for_leadership(response: &Response<Body>) -> Option<Status
     let refused = status.code() == Code::Unavailable
         && REFUSALS.iter().any(|refusal| status.message().ends_with(refusal));
     refused.then_some(status)
+}
+
+/// Whether a stream with these trailers may have lost its leader: one that steps down aborts its streams, and one that is
+/// gone is unavailable.
+pub fn is_leader_lost(trailers: &HeaderMap) -> bool {
+    let code = trailers.get(Status::GRPC_STATUS).map(|code| Code::from_bytes(code.as_bytes()));
+    matches!(code, Some(Code::Aborted | Code::Unavailable))
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ mod forward;
 mod forwarded_body;
 mod leader_change;
 mod size_limit;
+mod until_sent;
 
 use std::{
     convert::Infallible,
@@ -38,7 +39,9 @@ use crate::{
 pub use authorize::{Denied, FormerManagers, authorize};
 pub use await_leader::NO_LEADER;
 pub use forward::{FORWARD_TIMEOUT, MAX_UNARY_BYTES, STREAM_RETRY_TIMEOUT};
+pub use leader_change::is_leader_lost;
 pub use size_limit::MAX_MESSAGE_BYTES;
+pub use until_sent::UntilSent;
 
 /// What the gateway needs from the rest of the manager.
 #[derive(Clone)]
@@ -227,6 +230,6 @@ where
     };
     Ok(match guard {
         Some(guard) => guard.attach(response),
-        None => response,
+        None => until_sent::attach(response),
     })
 }

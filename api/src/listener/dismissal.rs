@@ -8,13 +8,13 @@ use std::{
 
 use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
-use http::HeaderMap;
 use http_body::Frame;
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
-use tonic::{Code, Status, body::Body};
+use tonic::{Status, body::Body};
 
 use super::admission::Admission;
+use crate::gateway::is_leader_lost;
 
 /// The turn of one connection. Its streams share it, because a worker leaves when the first of them ends.
 pub(super) struct Dismissal {
@@ -38,12 +38,6 @@ impl Dismissal {
         self.stop.run_until_cancelled(self.turn.get_or_init(|| self.admission.dismissal())).await;
         trailers
     }
-}
-
-/// A leader that steps down aborts its streams, and one that is gone is unavailable.
-fn is_leader_lost(trailers: &HeaderMap) -> bool {
-    let code = trailers.get(Status::GRPC_STATUS).map(|code| Code::from_bytes(code.as_bytes()));
-    matches!(code, Some(Code::Aborted | Code::Unavailable))
 }
 
 struct PacedBody {
@@ -85,8 +79,10 @@ mod tests {
     use std::time::Duration;
 
     use futures::{future::join_all, stream};
+    use http::HeaderMap;
     use http_body_util::{BodyExt as _, StreamBody};
     use tokio::time::Instant;
+    use tonic::Code;
 
     use super::*;
 

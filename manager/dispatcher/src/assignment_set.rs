@@ -57,6 +57,11 @@ impl AssignmentSet {
         }
     }
 
+    /// For a stream that has had so many messages.
+    pub fn after(self, messages: u64) -> AssignmentSet {
+        AssignmentSet { number: messages, ..self }
+    }
+
     /// Everything, as the first message of a stream.
     pub fn complete(&mut self, tables: &Tables) -> AssignmentsMessage {
         let mut changes = Changes::default();
@@ -174,7 +179,7 @@ impl AssignmentSet {
 
     fn message(&mut self, kind: Type, changes: Changes) -> AssignmentsMessage {
         let applies_to = if self.number == 0 { String::new() } else { self.number.to_string() };
-        self.number += 1;
+        self.number = self.number.wrapping_add(1);
         AssignmentsMessage {
             r#type: kind.into(),
             applies_to,

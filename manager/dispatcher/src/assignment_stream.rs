@@ -168,12 +168,13 @@ fn messages<T: Send + 'static, S: Send + 'static>(
     .boxed()
 }
 
-/// The assignments of the session's node: the complete set, then changes.
+/// The assignments of the session's node: the complete set, then changes. They follow `earlier` messages of other leaders.
 pub(super) fn assignments(
     leadership: Arc<Leadership>,
     session: Arc<Session>,
+    earlier: u64,
 ) -> Messages<AssignmentsMessage> {
-    let set = AssignmentSet::new(session.node);
+    let set = AssignmentSet::new(session.node).after(earlier);
     let sent = (set, DeferredTasks::new(session.clone()), leadership.metrics.clone());
     messages(
         AssignmentStream::new(leadership, session),

@@ -38,7 +38,7 @@ use super::{
     session_message::ClusterInfo,
     sessions::{End, Session, Sessions},
     status_reports::Reports,
-    storm::{self, Storm},
+    storm::Storm,
     timing::{
         FORMER_SESSION_PERIODS, GOSSIP_PORT_RELEASE_TIME, GRACE_PERIODS, HEARTBEAT_JITTER,
         NODE_WRITES_QUEUED_MAX, RETURN_TIME, Registrations, UNKNOWN_GRACE_PERIODS,
@@ -62,6 +62,8 @@ pub(super) struct Leadership {
     /// Of the messages with assignments.
     pub message_rate: MessageRate,
     pub listening_time: ListeningTime,
+    /// The heartbeat period when the leadership began.
+    pub first_period: Duration,
     began: Instant,
     registrations: Mutex<HashMap<NodeId, Registrations>>,
     storm: Mutex<Storm>,
@@ -88,6 +90,7 @@ impl Leadership {
             metrics: config.metrics.clone(),
             message_rate: MessageRate::default(),
             listening_time: ListeningTime::default(),
+            first_period: period_of(&view),
             began: Instant::now(),
             registrations: Mutex::default(),
             storm: Mutex::default(),
@@ -160,14 +163,7 @@ impl Leadership {
         if new_local_engine {
             sleep(GOSSIP_PORT_RELEASE_TIME).await;
         }
-
-        let session = self.open_session(node, has_engine);
-        // `end` sets this flag before it ends the sessions, so one of the two ends this session.
-        if self.over.load(Ordering::SeqCst) {
-            self.sessions.end(&node, End::Stopped);
-            return Err(End::Stopped.into());
-        }
-        Ok(session)
+        self.unless_over(self.open_session(node, has_engine))
     }
 
     /// Opens a session. A node that gave up its call may register twice at the same time, so the session that is open and
@@ -184,20 +180,67 @@ impl Leadership {
         session
     }
 
-    /// The node's session; `None` if the node may go on for now with one of the last leader.
+    /// The node's session with this ID, which an earlier leader opened.
     ///
-    /// A worker whose call is refused connects again at once, and thousands would. The manager that it is connected to ends
-    /// its streams when there is room for it.
+    /// That shows only that the node is still connected to a manager. Until its next heartbeat it has the deadline of the
+    /// nodes that have not come.
+    pub fn resume(&self, node: NodeId, id: &str) -> Result<Arc<Session>, Status> {
+        let view = self.store.view();
+        let stored = view.get::<Node>(&node).ok_or(End::NotRegistered)?;
+        let mut liveness = self.liveness.lock();
+        let Some(id) = id.parse().ok().filter(|_| self.may_resume(&node, &liveness)) else {
+            return self.sessions.check(&node, id);
+        };
+        let (now, period) = (self.listened(), self.period());
+        let heartbeat = HeartbeatDeadline::until(
+            now + overdue_after(period),
+            UNKNOWN_GRACE_PERIODS * self.first_period,
+        );
+        let has_engine = !is_ours(stored.description.as_ref());
+        let session = Session::new(node, id, heartbeat.clone(), has_engine);
+        session.is_unconfirmed.store(true, Ordering::Relaxed);
+        liveness.live(node, id, heartbeat);
+        self.sessions.open(session.clone());
+        drop(liveness);
+        self.count_for_storm();
+        self.metrics.resumed_sessions.inc();
+        self.unless_over(session)
+    }
+
+    /// Undoes [`resume`](Self::resume), unless the node has registered since.
+    pub fn give_up_resumed(&self, session: &Session) {
+        let mut liveness = self.liveness.lock();
+        if liveness.session_of(&session.node) == Some(session.id) {
+            liveness.unknown(session.node, UNKNOWN_GRACE_PERIODS * self.first_period);
+        }
+        self.sessions.end_only(&session.node, &session.id, End::NotRegistered);
+    }
+
+    fn may_resume(&self, node: &NodeId, liveness: &Liveness) -> bool {
+        self.now() < FORMER_SESSION_PERIODS * self.first_period && liveness.is_unknown(node)
+    }
+
+    /// Ends a new session if the leadership has ended meanwhile.
+    fn unless_over(&self, session: Arc<Session>) -> Result<Arc<Session>, Status> {
+        // `end` sets this flag before it ends the sessions, so one of the two ends this session.
+        if self.over.load(Ordering::SeqCst) {
+            self.sessions.end(&session.node, End::Stopped);
+            return Err(End::Stopped.into());
+        }
+        Ok(session)
+    }
+
+    /// The node's session; `None` if it may be waiting for its turn to resume one. If its call were refused, it would
+    /// connect again.
     pub fn session_or_former(
         &self,
         node: &NodeId,
         id: &str,
     ) -> Result<Option<Arc<Session>>, Status> {
-        self.sessions.check(node, id).map(Some).or_else(|refusal| {
-            let is_former = self.now() < FORMER_SESSION_PERIODS * self.period()
-                && self.store.view().count::<Node>() > storm::EXCESS_MAX
-                && self.liveness.lock().is_unknown(node);
-            if is_former { Ok(None) } else { Err(refusal) }
+        self.sessions.check(node, id).map(Some).or_else(|_| {
+            let may_resume = self.may_resume(node, &self.liveness.lock());
+            // It may have been resumed since the first look.
+            if may_resume { Ok(None) } else { self.sessions.check(node, id).map(Some) }
         })
     }
 
@@ -211,6 +254,13 @@ impl Leadership {
         let now = self.listened();
         session.heartbeat.extend(now + overdue_after(period), now + GRACE_PERIODS * period);
         session.port.heartbeat();
+        if session.is_unconfirmed.swap(false, Ordering::Relaxed) {
+            // Its deadline is earlier now.
+            let mut liveness = self.liveness.lock();
+            if liveness.session_of(node) == Some(session.id) {
+                liveness.live(*node, session.id, session.heartbeat.clone());
+            }
+        }
         Ok(period)
     }
 

@@ -35,6 +35,7 @@ mod metrics;
 mod node_state;
 mod node_writes;
 mod rate;
+mod relay_service;
 mod report_writes;
 mod service;
 mod session_message;
@@ -74,7 +75,7 @@ pub struct DispatcherConfig {
     pub metrics: DispatcherMetrics,
 }
 
-/// The Dispatcher service. Cheap to clone; clones are one dispatcher. Expects the [`skep_api::Caller`] of each request
+/// The services Dispatcher and Sessions. Cheap to clone; clones are one dispatcher. Expects the [`skep_api::Caller`] of each request
 /// in its extensions.
 #[derive(Clone)]
 pub struct DispatcherService {
@@ -134,8 +135,8 @@ impl DispatcherService {
     }
 }
 
-/// Serves nodes while this manager leads. Start it after everything up to the election is applied, one instance at a
-/// time. Never returns. When it is dropped all sessions end, and the nodes look for another manager.
+/// Serves nodes while this manager leads. Start it after everything up to the election is applied. Never returns.
+/// When it is dropped all sessions end here. The next leader resumes them, or their nodes register again.
 ///
 /// Their state is not recorded then. The next leader knows within seconds which nodes are up, and two writes per node
 /// at every change of leader would add nothing.
@@ -152,6 +153,7 @@ pub async fn run(dispatcher: DispatcherService) {
         fan_out::membership_changes(leadership),
         liveness_loop::sweep(leadership),
         liveness_loop::record_unknown(leadership),
+        liveness_loop::end_unconfirmed(leadership),
         engine_probe::run(leadership),
     );
 }
@@ -164,7 +166,8 @@ struct Serving {
 
 impl Drop for Serving {
     fn drop(&mut self) {
-        self.dispatcher.inner.leadership.store(None);
+        // The next leadership may have begun in another task.
+        self.dispatcher.inner.leadership.compare_and_swap(&Some(self.leadership.clone()), None);
         self.leadership.end();
     }
 }

@@ -240,7 +240,6 @@ impl Liveness {
     }
 
     /// The session whose heartbeats are watched.
-    #[cfg(test)]
     pub fn session_of(&self, node: &NodeId) -> Option<SessionId> {
         match &self.nodes.get(node)?.state {
             NodeState::Live { session, .. } => Some(*session),

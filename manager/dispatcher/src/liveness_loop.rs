@@ -1,6 +1,6 @@
 //! Acts on the nodes that stayed silent.
 
-use std::time::SystemTime;
+use std::{sync::atomic::Ordering::Relaxed, time::SystemTime};
 
 use skep_objects::cluster;
 use skep_proto::{
@@ -17,7 +17,10 @@ use super::{
     liveness::Expired,
     node_state::{HEARTBEAT_FAILURE, HEARTBEAT_FAILURE_UNKNOWN, NodeChange, orphaned},
     sessions::End,
-    timing::{QUORUM_WAIT_MAX, SWEEP_INTERVAL, return_time, unknown_recorded_after},
+    timing::{
+        FORMER_SESSION_PERIODS, QUORUM_WAIT_MAX, SWEEP_INTERVAL, return_time,
+        unknown_recorded_after,
+    },
 };
 
 /// Handles expired nodes.
@@ -82,6 +85,29 @@ pub(super) async fn record_unknown(leadership: &Leadership) {
     let nodes = leadership.liveness.lock().still_unknown();
     for node in nodes {
         leadership.write_later(node, NodeChange::Unknown).await;
+    }
+}
+
+/// Ends resumed sessions whose first heartbeat is missing. Their nodes may have been lost with the last leader. Or it gave
+/// them a longer period; then they register again.
+pub(super) async fn end_unconfirmed(leadership: &Leadership) {
+    let mut unconfirmed = Vec::new();
+    while !unconfirmed.is_empty()
+        || leadership.now() < FORMER_SESSION_PERIODS * leadership.first_period
+    {
+        sleep(leadership.first_period / 2).await;
+        unconfirmed.clear();
+        leadership.sessions.for_each(|session| {
+            if session.is_unconfirmed.load(Relaxed) {
+                unconfirmed.push(session.clone());
+            }
+        });
+        for session in &unconfirmed {
+            if session.heartbeat.is_overdue(leadership.listened()) {
+                leadership.give_up_resumed(session);
+                leadership.write_later(session.node, NodeChange::Unknown).await;
+            }
+        }
     }
 }
 

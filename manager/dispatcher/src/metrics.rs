@@ -24,6 +24,8 @@ pub struct DispatcherMetrics {
     pub(super) statuses: Counter,
     /// Of these, written: several of one task are one write.
     pub(super) statuses_written: Counter,
+    /// Sessions of earlier leaders that went on with this manager.
+    pub(super) resumed_sessions: Counter,
     /// Silent nodes that are not declared down, because too many fell silent together.
     pub(super) held_nodes: Gauge,
 }
@@ -37,6 +39,7 @@ impl Default for DispatcherMetrics {
             assignment_changes: Counter::default(),
             statuses: Counter::default(),
             statuses_written: Counter::default(),
+            resumed_sessions: Counter::default(),
             held_nodes: Gauge::default(),
         }
     }
@@ -62,7 +65,12 @@ impl DispatcherMetrics {
             "Silent nodes that are not declared down, because many fell silent together",
             self.held_nodes.clone(),
         );
-        let counters: [(&str, &str, &Counter); 4] = [
+        let counters: [(&str, &str, &Counter); 5] = [
+            (
+                "skep_dispatcher_resumed_sessions",
+                "Sessions of earlier leaders that went on with this manager",
+                &self.resumed_sessions,
+            ),
             (
                 "skep_dispatcher_assignment_messages",
                 "Messages with assignments that nodes were sent",

@@ -1,8 +1,6 @@
 //! The gRPC service: identifies the caller and its session, and calls the module that answers.
 
-use std::sync::Arc;
-
-use skep_api::{Caller, Disconnect, OnDisconnect};
+use skep_api::{Caller, OnDisconnect};
 use skep_proto::{
     ids::NodeId,
     swarmkit::{
@@ -42,18 +40,7 @@ impl Dispatcher for DispatcherService {
             }
             Err(_) => leadership.register(node, description, addr).await?,
         };
-        if let Some(on_disconnect) = on_disconnect {
-            let (leadership, session) = (Arc::downgrade(&leadership), session.clone());
-            on_disconnect.call(move |disconnect| {
-                if let Some(leadership) =
-                    leadership.upgrade().filter(|_| disconnect != Disconnect::Forwarder)
-                {
-                    // The node opens another session at once, if it is alive.
-                    session.heartbeat.missing(leadership.listened());
-                }
-            });
-        }
-        Ok(Response::new(session_stream::session(leadership, session)))
+        Ok(Response::new(session_stream::session(leadership, session, on_disconnect.as_ref())))
     }
 
     async fn heartbeat(
@@ -109,9 +96,9 @@ impl Dispatcher for DispatcherService {
         request: Request<UpdateVolumeStatusRequest>,
     ) -> Result<Response<UpdateVolumeStatusResponse>, Status> {
         let (node, _) = calling_node(&request)?;
-        let leadership = self.leadership()?;
+        let leadership = self.leadership_soon().await?;
         let UpdateVolumeStatusRequest { session_id, updates } = request.into_inner();
-        leadership.sessions.check(&node, &session_id)?;
+        leadership.session_or_former(&node, &session_id)?;
         let view = leadership.store.view();
         let mut reports = leadership.reports.lock();
         for update in updates.iter().filter(|update| update.unpublished) {
@@ -142,7 +129,7 @@ impl Dispatcher for DispatcherService {
         let (node, _) = calling_node(&request)?;
         let leadership = self.leadership()?;
         let session = leadership.sessions.check(&node, &request.get_ref().session_id)?;
-        Ok(Response::new(assignment_stream::assignments(leadership, session)))
+        Ok(Response::new(assignment_stream::assignments(leadership, session, 0)))
     }
 }
 

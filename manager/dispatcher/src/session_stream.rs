@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::{StreamExt, stream, stream::BoxStream};
+use skep_api::{Disconnect, OnDisconnect};
 use skep_proto::swarmkit::{Meta, Node, SessionMessage};
 use tokio::{sync::watch, time::timeout};
 use tonic::Status;
@@ -32,7 +33,19 @@ struct SessionStream {
 pub(super) fn session(
     leadership: Arc<Leadership>,
     session: Arc<Session>,
+    on_disconnect: Option<&OnDisconnect>,
 ) -> Messages<SessionMessage> {
+    if let Some(on_disconnect) = on_disconnect {
+        let (leadership, session) = (Arc::downgrade(&leadership), session.clone());
+        on_disconnect.call(move |disconnect| {
+            if let Some(leadership) =
+                leadership.upgrade().filter(|_| disconnect != Disconnect::Forwarder)
+            {
+                // The node opens another session at once, if it is alive.
+                session.heartbeat.missing(leadership.listened());
+            }
+        });
+    }
     let (signal, cluster_info) = (session.signal(), leadership.cluster_info.subscribe());
     let state = SessionStream { leadership, session, signal, cluster_info, sent: None, over: None };
     stream::unfold(Some(state), |state| async { state?.next().await }).boxed()

@@ -1,6 +1,6 @@
 //! The open sessions, by node.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicBool};
 
 use dashmap::DashMap;
 use parking_lot::Mutex;
@@ -58,6 +58,8 @@ pub struct Session {
     pub heartbeat: Arc<HeartbeatDeadline>,
     /// The engine's gossip port.
     pub port: EnginePort,
+    /// It was resumed, and its node has sent no heartbeat since.
+    pub is_unconfirmed: AtomicBool,
     signal: watch::Sender<Signal>,
     /// The load balancers that the node knows.
     pub load_balancers: Mutex<LoadBalancers>,
@@ -79,6 +81,7 @@ impl Session {
             id,
             heartbeat,
             port: EnginePort::new(has_engine),
+            is_unconfirmed: AtomicBool::new(false),
             signal,
             load_balancers: Mutex::default(),
             queue: Mutex::default(),

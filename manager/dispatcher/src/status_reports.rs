@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use skep_objects::task::is_new_status;
 use skep_proto::{
     ids::{NodeId, TaskId, VolumeId},
     prost_types::Timestamp,
@@ -111,16 +112,9 @@ pub fn bounded(mut status: TaskStatus) -> TaskStatus {
     status
 }
 
-/// The task with the reported status, signed and dated; `None` if nothing changes. A task's state never goes back, so
-/// late reports of earlier states are ignored.
+/// The task with the reported status, signed and dated; `None` if nothing changes.
 pub fn with_status(task: &Task, reported: &TaskStatus, by: &str, at: Timestamp) -> Option<Task> {
-    let stored = task.status.clone().unwrap_or_default();
-    let unstamped = |status: &TaskStatus| TaskStatus {
-        applied_by: String::new(),
-        applied_at: None,
-        ..status.clone()
-    };
-    if reported.state < stored.state || unstamped(reported) == unstamped(&stored) {
+    if !is_new_status(task, reported) {
         return None;
     }
     let status = TaskStatus { applied_by: by.to_owned(), applied_at: Some(at), ..reported.clone() };

@@ -10,7 +10,7 @@ use super::timing::time_for;
 /// Registrations a second that are no storm, however long they go on.
 const CALM_PER_SECOND: u32 = 100;
 /// So many more begin a storm.
-pub(super) const EXCESS_MAX: usize = 500;
+const EXCESS_MAX: usize = 500;
 /// A storm ends at most this long after its last registration.
 const AFTERMATH: Duration = Duration::from_millis(500);
 

@@ -31,7 +31,7 @@ pub const RETURN_TIME: Duration = Duration::from_secs(15);
 pub const REGISTRATIONS_PER_SECOND: u32 = 1_000;
 /// How long a session's first assignments wait for the end of a reconnect storm.
 pub const STORM_WAIT_MAX: Duration = Duration::from_secs(20);
-/// For so many heartbeat periods the new leader of a large swarm answers calls in sessions of the last one. A node that
+/// For so many heartbeat periods a new leader resumes the sessions of the last one, and answers calls in them. A node that
 /// is refused one period later still has half of its grace.
 pub const FORMER_SESSION_PERIODS: u32 = 2;
 /// A leader whose quorum answers later than this judges no node.

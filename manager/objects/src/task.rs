@@ -2,7 +2,7 @@
 
 use skep_proto::{
     ids::TaskId,
-    swarmkit::{Task, TaskState, task_spec::Runtime},
+    swarmkit::{Task, TaskState, TaskStatus, task_spec::Runtime},
 };
 
 /// Status message of a new task, as in SwarmKit.
@@ -17,6 +17,26 @@ const REJECTED_BY_VOLUME_ENFORCER: &str = "task rejected by volume enforcer";
 /// The observed state, as a number that can be compared. A task without a status is new.
 pub fn state(task: &Task) -> i32 {
     task.status.as_ref().map_or(TaskState::New as i32, |status| status.state)
+}
+
+/// Whether a node's report changes the task. A task's state never goes back, so late reports of earlier states do not.
+pub fn is_new_status(task: &Task, reported: &TaskStatus) -> bool {
+    fn unstamped(status: &TaskStatus) -> impl PartialEq {
+        let TaskStatus {
+            timestamp,
+            state,
+            message,
+            err,
+            port_status,
+            runtime_status,
+            applied_by: _,
+            applied_at: _,
+        } = status;
+        (state, timestamp, message, err, port_status, runtime_status)
+    }
+    let new = TaskStatus::default();
+    let stored = task.status.as_ref().unwrap_or(&new);
+    reported.state >= stored.state && unstamped(reported) != unstamped(stored)
 }
 
 /// Whether the task should run, now or later, or run to completion.

@@ -20,6 +20,8 @@ use skep_proto::{
 };
 use skep_raft_group::RaftGroup;
 use skep_store::{By, Store, StoreError, Tx, UpdateError};
+use tokio::task::JoinError;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::{error, info};
 
 use self::defaults::ClusterSeed;
@@ -80,8 +82,14 @@ pub async fn lead(context: LeaderContext) {
     bootstrap(&context).await;
     let ManagerContext { store, group, clock, services } = context.manager;
     let cache = services.allocator.cache();
+    // A task of its own: sessions must not wait while the other loops go through all objects.
+    let dispatcher = tokio::spawn(skep_dispatcher::run(services.dispatcher.clone()));
     tokio::select! {
-        () = skep_dispatcher::run(services.dispatcher.clone()) => {}
+        ended = AbortOnDropHandle::new(dispatcher) => {
+            if let Err(Ok(panic)) = ended.map_err(JoinError::try_into_panic) {
+                std::panic::resume_unwind(panic);
+            }
+        }
         () = logs::run(services.logs.clone()) => {}
         () = roles::run(store.clone(), group.clone()) => {}
         () = dead_managers::run(store.clone(), group.clone()) => {}

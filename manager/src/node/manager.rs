@@ -1,9 +1,9 @@
 //! A running manager: raft node, store, both listeners' services, and the control loops while it leads.
 //!
 //! ```text
-//!   remote listener ─ gateway ─┐                    ┌─ control loops (leader only)
-//!                              ├─ services ─ store ─┤
-//!   control socket ── gateway ─┘      └──── raft ───┘
+//!   remote listener ─ relay ─ gateway ─┐                    ┌─ control loops (leader only)
+//!                                      ├─ services ─ store ─┤
+//!   control socket ────────── gateway ─┘      └──── raft ───┘
 //! ```
 
 mod join;

@@ -11,9 +11,10 @@ use std::{
 
 use futures::{FutureExt as _, future::BoxFuture};
 use http::{Request, Response};
-use skep_api::{Gateway, GatewayContext, Health, Leader, LeaderRoute, RemoteListener};
+use skep_api::{Health, Leader, LeaderRoute, RemoteListener};
 use skep_ca::SecurityConfig;
 use skep_proto::swarmkit::health_server::HealthServer;
+use skep_relay::Relay;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, body::Body, server::NamedService as _, service::Routes};
 use tower::{Service, ServiceExt as _};
@@ -115,14 +116,8 @@ impl Remote {
         })
     }
 
-    /// Serves until `closing`. Streams that are forwarded to the leader end at `stop`.
-    pub async fn serve(
-        self,
-        around: GatewayContext,
-        services: DeferredServices,
-        stop: CancellationToken,
-        closing: CancellationToken,
-    ) {
-        self.listener.serve(Gateway::remote(around, services).until(stop), closing).await;
+    /// Serves until `closing`.
+    pub async fn serve(self, relay: Relay, closing: CancellationToken) {
+        self.listener.serve(relay, closing).await;
     }
 }

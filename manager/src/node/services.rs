@@ -7,7 +7,8 @@ use skep_proto::{
         backups_server::BackupsServer, diagnosis_server::DiagnosisServer,
         former_members_server::FormerMembersServer, moves_server::MovesServer,
         networks_server::NetworksServer, raft_admin_server::RaftAdminServer,
-        scheduling_server::SchedulingServer, summaries_server::SummariesServer,
+        scheduling_server::SchedulingServer, sessions_server::SessionsServer,
+        summaries_server::SummariesServer,
     },
     swarmkit::{
         ca_server::CaServer, control_server::ControlServer, dispatcher_server::DispatcherServer,
@@ -79,6 +80,7 @@ fn common(
     Routes::new(ControlServer::new(control(context)))
         .add_service(WatchServer::new(WatchService::new(context.store.clone())))
         .add_service(DispatcherServer::new(context.services.dispatcher.clone()))
+        .add_service(SessionsServer::new(context.services.dispatcher.clone()))
         .add_service(LogBrokerServer::new(context.services.logs.clone()))
         .add_service(LogsServer::new(context.services.logs.clone()))
         .add_service(ResourceAllocatorServer::new(AttachmentService::new(

@@ -5,7 +5,14 @@ use std::time::{Duration, Instant};
 use skep_proto::swarmkit::node_status::State;
 use skep_testkit::docker_hosts::DockerHost;
 
-use crate::support::{node_of, state, swarm, swarm_info};
+use crate::{
+    services::{
+        command::{skep, text},
+        scene::Scene,
+        spec::replicated,
+    },
+    support::{node_of, state, swarm, swarm_info},
+};
 
 /// Time without a heartbeat after which a node is down: three heartbeats of 5 s.
 const GRACE: Duration = Duration::from_secs(15);
@@ -21,10 +28,10 @@ fn sessions(engine: &DockerHost) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_engine_stays_ready_when_the_leader_is_killed() {
+async fn an_engine_of_the_leader_stays_ready_when_the_leader_is_killed() {
     let Some(mut swarm) = swarm(1).await else { return };
     let (leader, survivor) = swarm.leader_and_follower().await;
-    let joined = swarm.join(swarm.engine(0), &swarm.cluster.managers[survivor]).await;
+    let joined = swarm.join(swarm.engine(0), &swarm.cluster.managers[leader]).await;
     let before = sessions(swarm.engine(0));
     let dead = swarm.cluster.managers[leader].status().await.unwrap().node_id;
     swarm.cluster.managers[leader].kill();
@@ -66,4 +73,28 @@ async fn an_engine_stays_ready_when_the_leader_is_killed() {
     let info = swarm_info(engine);
     assert_eq!(info["LocalNodeState"], "active", "{info}");
     assert_eq!(info["Error"], "", "{info}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_engine_of_a_follower_keeps_its_session_when_the_leader_is_killed() {
+    let Some(mut scene) = Scene::new(1).await else { return };
+    let talk = |replicas| replicated("talk", replicas).script("echo hello; sleep 3600");
+    let service = scene.create(&talk(1)).await;
+    scene.wait_running(&service, 1).await;
+    let first = scene.containers(scene.engine(0), &service).unwrap().remove(0);
+    let before = sessions(scene.engine(0));
+
+    // Its reports about the second task are on their way.
+    scene.update(&service, &talk(2)).await;
+    scene.kill_leader().await;
+    scene.wait_running(&service, 2).await;
+    scene.update(&service, &talk(3)).await;
+    scene.wait_running(&service, 3).await;
+    let all_lines = async |scene: &Scene| {
+        let lines = text(&skep(scene.manager(), &["service", "logs", "--raw", "talk"]).stdout);
+        if lines.matches("hello").count() == 3 { Ok(()) } else { Err(lines) }
+    };
+    scene.wait("the logs of all tasks", all_lines).await;
+    assert!(scene.containers(scene.engine(0), &service).unwrap().contains(&first));
+    assert_eq!(sessions(scene.engine(0)), before);
 }

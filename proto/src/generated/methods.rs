@@ -86,5 +86,8 @@ pub static METHODS: &[Method] = &[
     Method { path: "/skep.v1.Restore/RestoreBackup", client_streaming: true, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Scheduling/Explain", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Scheduling/Plan", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
+    Method { path: "/skep.v1.Sessions/Heartbeats", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
+    Method { path: "/skep.v1.Sessions/ResumeAssignments", client_streaming: false, server_streaming: true, access: Access { insecure: false, worker: true, manager: true } },
+    Method { path: "/skep.v1.Sessions/ResumeSession", client_streaming: false, server_streaming: true, access: Access { insecure: false, worker: true, manager: true } },
     Method { path: "/skep.v1.Summaries/WatchSummaries", client_streaming: false, server_streaming: true, access: Access { insecure: false, worker: false, manager: true } },
 ];

@@ -3,6 +3,7 @@
 mod assignments;
 mod lost_nodes;
 mod reports;
+mod resumed;
 mod sessions;
 mod storms;
 

@@ -50,17 +50,3 @@ async fn a_node_is_not_lost_while_it_may_be_waiting_behind_others() {
     sleep(return_time(NODES)).await;
     assert_ne!(running.stored("one").0, State::Ready);
 }
-
-#[tokio::test(start_paused = true)]
-async fn only_a_new_leader_of_many_nodes_answers_in_sessions_of_the_last_one() {
-    let small = Running::with(&[("one", State::Ready)]).await;
-    assert_eq!(refusal(small.heartbeat("one", "former").await).0, Code::NotFound);
-
-    let running = large_swarm().await;
-    assert_eq!(running.heartbeat("one", "former").await.unwrap(), seconds(5));
-    assert_eq!(refusal(running.heartbeat("stranger", "former").await).0, Code::NotFound);
-    running.session("w0").await.unwrap();
-    assert_eq!(refusal(running.heartbeat("w0", "former").await).0, Code::InvalidArgument);
-    sleep(seconds(10)).await;
-    assert_eq!(refusal(running.heartbeat("one", "former").await).0, Code::NotFound);
-}

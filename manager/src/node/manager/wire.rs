@@ -7,7 +7,9 @@ use skep_agent::Remotes;
 use skep_api::{ChannelPool, Gateway, GatewayContext, Health};
 use skep_ca::{Clock, KeyFile, SecurityConfig};
 use skep_proto::swarmkit::node_spec::Availability;
+use skep_raft::NodeHandle;
 use skep_raft_group::RaftGroup;
+use skep_relay::{Relay, Term};
 use skep_store::Store;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -42,6 +44,7 @@ pub struct Frontend {
     remotes: Arc<Remotes>,
     identity: Arc<NodeIdentity>,
     gateway: GatewayContext,
+    relay: Relay,
     services: DeferredServices,
     leader: DeferredLeader,
     gossip_addr: IpAddr,
@@ -76,7 +79,10 @@ impl Frontend {
         let closing = CancellationToken::new();
         let listening = closing.clone().drop_guard();
         let gossip_addr = remote.addr.ip();
-        tokio::spawn(remote.serve(gateway.clone(), services.clone(), stop.clone(), closing));
+        let remote_gateway = Gateway::remote(gateway.clone(), services.clone()).until(stop.clone());
+        let relay =
+            Relay::new(skep_relay::Gateway::new(remote_gateway), store.clone(), stop.clone());
+        tokio::spawn(remote.serve(relay.clone(), closing));
         Frontend {
             security,
             clock,
@@ -87,6 +93,7 @@ impl Frontend {
             remotes,
             identity,
             gateway,
+            relay,
             services,
             leader,
             gossip_addr,
@@ -111,13 +118,13 @@ impl Frontend {
 
         let group: Arc<dyn RaftGroup> = Arc::new(RaftGroupHandle::new(raft.clone(), pool.clone()));
         let gossip_port = Arc::new(watch::Sender::new(gossip::GossipPortHolder::default()));
-        let relay = gossip::run(
+        let gossip = gossip::run(
             store.clone(),
             Arc::clone(&group),
             self.gossip_addr,
             Arc::clone(&gossip_port),
         );
-        tokio::spawn(stop.clone().run_until_cancelled_owned(relay));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(gossip));
 
         let admin = RaftAdminService::new(raft.clone(), store.clone(), pool.clone());
         let services = LeaderServices::new(&store, &group, &security, &clock);
@@ -142,6 +149,8 @@ impl Frontend {
         let backup_service = BackupService::new(backups.clone());
         let local = services::local(&context, &admin, &diagnosis, backup_service);
         let local = Gateway::local(self.gateway, local).until(stop.clone());
+        let own_calls = skep_relay::Gateway::new(local.clone());
+        tokio::spawn(run_relay(self.relay, raft.clone(), context.group.clone(), own_calls));
         let manager = Arc::new(Manager {
             raft: raft.clone(),
             store: store.clone(),
@@ -180,5 +189,28 @@ impl Frontend {
             exit
         });
         (manager, ManagerTask { task, stop })
+    }
+}
+
+/// Runs the relay and tells it of each leader, until the raft node ends.
+async fn run_relay(
+    relay: Relay,
+    raft: NodeHandle,
+    group: Arc<dyn RaftGroup>,
+    own_calls: skep_relay::Gateway,
+) {
+    let follow = async {
+        let mut statuses = raft.watch_status();
+        statuses.mark_changed();
+        while statuses.changed().await.is_ok() {
+            let status = statuses.borrow_and_update();
+            if let Some(leader) = status.leader {
+                relay.set_term(Term { number: status.term, is_own: leader == status.own });
+            }
+        }
+    };
+    tokio::select! {
+        () = relay.run(&*group, own_calls) => {}
+        () = follow => {}
     }
 }

@@ -11,6 +11,7 @@ use skep_agent::{
     simulated::{Invariants, Stop},
 };
 use skep_ca::{PeerName, connect};
+use skep_proto::skep::TransferLeadershipRequest;
 use skep_proto::swarmkit::{
     Annotations, ContainerSpec, CreateServiceRequest, GetServiceRequest, HeartbeatRequest,
     ListServiceStatusesRequest, ListTasksRequest, ReplicatedService, RestartPolicy, Service,
@@ -139,6 +140,18 @@ impl Scene {
         self.killed = Some(leader);
     }
 
+    /// Makes the next manager the leader.
+    pub async fn transfer_leadership(&self) {
+        let next = &self.cluster.managers[(self.cluster.leader().await.unwrap() + 1) % MANAGERS];
+        let request = TransferLeadershipRequest { target: next.name().to_owned() };
+        next.raft_client().transfer_leadership(request).await.unwrap();
+    }
+
+    /// How many sessions the workers have opened.
+    pub fn sessions(&self) -> usize {
+        self.rules.sessions().values().map(Vec::len).sum()
+    }
+
     /// Restarts the killed manager, and waits until all nodes are ready.
     pub async fn restart_manager(&mut self) {
         if let Some(killed) = self.killed.take() {
@@ -226,14 +239,18 @@ impl Scene {
             let tls = worker.security().client_config();
             let dial = connect::Dial::new(tls, PeerName::Manager);
             let channel = dial.connect(&leader.addr().to_string()).await.unwrap();
-            let mut client = DispatcherClient::new(channel);
+            let client = DispatcherClient::new(channel);
             for session_id in sessions {
                 if present[&node].as_ref() == Some(&session_id) {
                     continue;
                 }
-                let answer = client.heartbeat(HeartbeatRequest { session_id }).await;
-                let refused = answer.map(|_| "is answered").map_err(|status| status.code());
-                assert!(refused.is_err(), "node {node}: a session that is over {refused:?}");
+                // A new leader cannot tell until the node has come to it.
+                let refused = async || {
+                    let request = HeartbeatRequest { session_id: session_id.clone() };
+                    let answer = client.clone().heartbeat(request).await;
+                    answer.err().ok_or_else(|| format!("that of node {node} is answered"))
+                };
+                wait::until("an old session to be refused", SETTLE_LIMIT, refused).await.unwrap();
             }
         }
     }

@@ -1,13 +1,20 @@
 //! Queries over the cluster's state. They run on an up-to-date view, on blocking threads, a few at a time.
+//!
+//! An answer may take hundreds of MiB, so a query keeps its turn until the answer is sent.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
+use skep_api::gateway::UntilSent;
 use skep_raft_group::RaftGroup;
 use skep_store::{Store, View};
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, time::timeout};
+use tokio_util::sync::CancellationToken;
 use tonic::{Response, Status};
 
 use crate::control::errors::ControlError;
+
+/// A caller that does not read its answer holds up the others for no longer than this.
+const SEND_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Runs the queries of one service. Clones share the limit.
 #[derive(Clone)]
@@ -33,14 +40,36 @@ impl QueryPool {
         let closed = |_| Status::unavailable("this manager is stopping");
         let turn = self.room.clone().acquire_owned().await.map_err(closed)?;
         let view = self.store.view();
-        let computing = tokio::task::spawn_blocking(move || {
-            // Held until the query ends, even if the caller has gone.
-            let _turn = turn;
-            compute(view)
-        });
-        let answer = computing.await.map_err(|error| {
+        // The turn is held until the query ends, even if the caller has gone.
+        let computing = tokio::task::spawn_blocking(move || (compute(view), turn));
+        let (answer, turn) = computing.await.map_err(|error| {
             Status::internal(format!("the answer could not be computed: {error}"))
         })?;
-        Ok(Response::new(answer?))
+        let (mut response, sent) = (Response::new(answer?), CancellationToken::new());
+        response.extensions_mut().insert(UntilSent(sent.clone().drop_guard().into()));
+        tokio::spawn(async move {
+            let _turn = turn;
+            timeout(SEND_TIME_MAX, sent.cancelled()).await
+        });
+        Ok(response)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_raft_group::testing::TestGroup;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_query_waits_until_the_last_answer_is_sent_but_not_for_ever() {
+        let pool = QueryPool::new(Store::system(), Arc::new(TestGroup::of(&["manager"])), 1);
+        let start = Instant::now();
+        drop(pool.run(|_| Ok(())).await.unwrap());
+        let _unsent = pool.run(|_| Ok(())).await.unwrap();
+        assert_eq!(start.elapsed(), Duration::ZERO);
+        pool.run(|_| Ok(())).await.unwrap();
+        assert_eq!(start.elapsed(), SEND_TIME_MAX);
     }
 }

@@ -79,20 +79,16 @@ impl Backend {
 
     /// The cluster's objects, if the manager of this process leads.
     pub fn leading(&self) -> Option<Swarm> {
-        (self.leading)().map(|control| self.swarm(Some(control)))
+        (self.leading)().map(|_| self.control())
     }
 
     /// The cluster's objects.
     pub fn control(&self) -> Swarm {
-        self.swarm((self.leading)())
-    }
-
-    fn swarm(&self, leading: Option<Arc<dyn Control>>) -> Swarm {
         // What one manager sends to itself needs no bound of its own.
         let client = ControlClient::with_interceptor(self.services.clone(), Deadline)
             .max_decoding_message_size(usize::MAX)
             .max_encoding_message_size(usize::MAX);
-        Swarm::new(client, leading)
+        Swarm::new(client, self.leading.clone())
     }
 
     /// The life of the daemon. A join takes as long as it takes.

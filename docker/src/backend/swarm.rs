@@ -2,19 +2,18 @@
 
 use std::{
     ops::{Deref, DerefMut},
-    sync::Arc,
     time::Duration,
 };
 
-use skep_proto::swarmkit::{self, control_client::ControlClient, control_server::Control};
-use tokio::time::timeout;
+use skep_proto::swarmkit::{self, control_client::ControlClient};
+use tokio::time::sleep;
 use tonic::{Code, Request, Response, Status, service::interceptor::InterceptedService};
 
-use super::{Deadline, Services};
+use super::{ANSWER_TIME_MAX, Deadline, Leading, Services};
 
-/// The time that a leader has to answer a read. Then it has lost its quorum, or is very busy, and the gateway takes the
-/// call: it waits for the next leader.
-const LEADING_TIME_MAX: Duration = Duration::from_secs(2);
+/// How often a read that waits checks whether this manager still leads. If not, the gateway takes the call: it waits for
+/// the next leader.
+const LEADING_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 type Client = ControlClient<InterceptedService<Services, Deadline>>;
 
@@ -22,17 +21,36 @@ type Client = ControlClient<InterceptedService<Services, Deadline>>;
 /// Control service itself.
 pub struct Swarm {
     pub(super) client: Client,
-    leading: Option<Arc<dyn Control>>,
+    leading: Leading,
 }
 
 impl Swarm {
-    pub(super) fn new(client: Client, leading: Option<Arc<dyn Control>>) -> Swarm {
+    pub(super) fn new(client: Client, leading: Leading) -> Swarm {
         Swarm { client, leading }
+    }
+
+    /// The answer of the manager in this process; `None` if it may have lost its leadership.
+    async fn while_leading<T>(
+        &self,
+        read: impl Future<Output = Result<T, Status>>,
+    ) -> Option<Result<T, Status>> {
+        let stepped_down = async {
+            while (self.leading)().is_some() {
+                sleep(LEADING_CHECK_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            answer = read => Some(answer).filter(is_final),
+            () = stepped_down => None,
+            () = sleep(ANSWER_TIME_MAX) => Some(Err(Status::deadline_exceeded(
+                "the leader did not answer in time; try again, and use filters if many clients ask for long lists",
+            ))),
+        }
     }
 }
 
-/// Whether the leader's answer counts. It may have lost its leadership.
-fn is_final<T>(answer: &Result<Response<T>, Status>) -> bool {
+fn is_final<T>(answer: &Result<T, Status>) -> bool {
     match answer {
         Ok(_) => true,
         Err(status) => matches!(status.code(), Code::NotFound | Code::InvalidArgument),
@@ -48,11 +66,10 @@ macro_rules! reads {
                 &mut self,
                 request: swarmkit::$Request,
             ) -> Result<Response<swarmkit::$Response>, Status> {
-                if let Some(control) = &self.leading {
-                    let answer = control.$method(Request::new(request.clone()));
-                    match timeout(LEADING_TIME_MAX, answer).await {
-                        Ok(answer) if is_final(&answer) => return answer,
-                        _ => self.leading = None,
+                if let Some(control) = (self.leading)() {
+                    let read = control.$method(Request::new(request.clone()));
+                    if let Some(answer) = self.while_leading(read).await {
+                        return answer;
                     }
                 }
                 self.client.$method(request).await

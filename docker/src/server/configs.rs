@@ -16,7 +16,7 @@ use skep_proto::swarmkit::{
 };
 
 use super::{
-    Context, body::Sent, error::ApiError, find::find, parameters::Parameters, reply::Json,
+    Context, body::Sent, error::ApiError, find::find, list, parameters::Parameters, reply::Json,
     version::ApiVersion,
 };
 use crate::{
@@ -47,8 +47,8 @@ async fn list(
         labels: filters.labels("label"),
     };
     let request = ListConfigsRequest { filters: Some(filters) };
-    let found = swarm.list_configs(request).await?.into_inner().configs;
-    Ok(Json(found.iter().map(Config::from).collect::<Vec<_>>()).into_response())
+    let found = swarm.list_configs(request).await?.map(|found| found.configs);
+    list::answer(found, |configs| list::json(configs.iter().map(Config::from))).await
 }
 
 async fn inspect(

@@ -13,6 +13,7 @@ mod events;
 mod find;
 mod headers;
 mod info;
+mod list;
 mod local;
 mod logs;
 mod membership;

@@ -14,7 +14,7 @@ use skep_proto::swarmkit::{
 };
 
 use super::{
-    Context, body::Sent, error::ApiError, find::find, parameters::Parameters, reply::Json,
+    Context, body::Sent, error::ApiError, find::find, list, parameters::Parameters, reply::Json,
     version::ApiVersion,
 };
 use crate::{
@@ -48,9 +48,9 @@ async fn list(
         ..Default::default()
     };
     let request = ListNodesRequest { filters: Some(filters) };
-    let nodes = swarm.list_nodes(request).await?.into_inner().nodes;
-    let shapes: Vec<Node> = nodes.iter().map(|node| shape(node, version)).collect();
-    Ok(Json(shapes).into_response())
+    let found = swarm.list_nodes(request).await?.map(|found| found.nodes);
+    list::answer(found, move |nodes| list::json(nodes.iter().map(|node| shape(node, version))))
+        .await
 }
 
 fn shape(node: &swarmkit::Node, version: ApiVersion) -> Node<'_> {

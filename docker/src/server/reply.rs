@@ -1,25 +1,11 @@
 //! JSON answers, as Go writes them: with a line end.
 
-use std::cell::Cell;
-
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header::CONTENT_TYPE};
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
 /// Answers with a value as JSON.
 pub struct Json<T>(pub T);
-
-/// Answers with a list. Each value is made when it is written, because thousands of them would take more memory than their
-/// text.
-pub fn json_list<T: Serialize>(values: impl Iterator<Item = T>) -> Response {
-    struct List<I>(Cell<Option<I>>);
-    impl<I: Iterator<Item: Serialize>> Serialize for List<I> {
-        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-            serializer.collect_seq(self.0.take().into_iter().flatten())
-        }
-    }
-    Json(List(Cell::new(Some(values)))).into_response()
-}
 
 impl<T: Serialize> IntoResponse for Json<T> {
     fn into_response(self) -> Response {

@@ -16,7 +16,7 @@ use skep_proto::swarmkit::{
 };
 
 use super::{
-    Context, body::Sent, error::ApiError, find::find, parameters::Parameters, reply::Json,
+    Context, body::Sent, error::ApiError, find::find, list, parameters::Parameters, reply::Json,
     version::ApiVersion,
 };
 use crate::{
@@ -47,8 +47,8 @@ async fn list(
         labels: filters.labels("label"),
     };
     let request = ListSecretsRequest { filters: Some(filters) };
-    let found = swarm.list_secrets(request).await?.into_inner().secrets;
-    Ok(Json(found.iter().map(Secret::from).collect::<Vec<_>>()).into_response())
+    let found = swarm.list_secrets(request).await?.map(|found| found.secrets);
+    list::answer(found, |secrets| list::json(secrets.iter().map(Secret::from))).await
 }
 
 async fn inspect(

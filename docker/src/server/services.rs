@@ -22,7 +22,7 @@ use skep_proto::{
 use tonic::{Code, Status};
 
 use super::{
-    Context, body::Sent, error::ApiError, find::find, names, parameters::Parameters, pull,
+    Context, body::Sent, error::ApiError, find::find, list, names, parameters::Parameters, pull,
     reply::Json, swarm_networks, version::ApiVersion,
 };
 use crate::{
@@ -59,6 +59,7 @@ async fn list(
         ..Default::default()
     };
     let request = ListServicesRequest { filters: Some(asked) };
+    // Gives up its turn among the long lists: the statuses may need one.
     let mut found = swarm.list_services(request).await?.into_inner().services;
     let modes = filters.values("mode");
     if !modes.is_empty() {
@@ -70,14 +71,15 @@ async fn list(
         true => statuses(&mut swarm, &found).await?,
         false => HashMap::new(),
     };
-    let mut shapes = Vec::with_capacity(found.len());
-    for service in &found {
-        let mut shape = Service::from(service);
-        shape.service_status = statuses.remove(&service.id);
-        shape.for_version(version.0);
-        shapes.push(shape);
-    }
-    Ok(Json(shapes).into_response())
+    list::answer(found.into(), move |services| {
+        list::json(services.iter().map(|service| {
+            let mut shape = Service::from(service);
+            shape.service_status = statuses.remove(&service.id);
+            shape.for_version(version.0);
+            shape
+        }))
+    })
+    .await
 }
 
 /// How many tasks of each service run, by the service's id.

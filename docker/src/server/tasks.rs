@@ -8,26 +8,16 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::get,
 };
-use http::StatusCode;
 use skep_proto::swarmkit::{self, ListTasksRequest, TaskState, list_tasks_request::Filters};
-use tokio::task::spawn_blocking;
 
 use super::{
-    Context,
-    error::ApiError,
-    find::find,
-    parameters::Parameters,
-    reply::{Json, json_list},
+    Context, error::ApiError, find::find, list, parameters::Parameters, reply::Json,
     version::ApiVersion,
 };
 use crate::shapes::TaskShapes;
 
 const FILTERS: [&str; 8] =
     ["id", "name", "label", "service", "node", "desired-state", "runtime", "_up-to-date"];
-
-/// Tasks that are written at once. Thousands take so long that the messages between managers would wait for the thread, and
-/// the others would elect another leader.
-const SHORT_LIST_MAX: usize = 200;
 
 pub fn routes() -> Router<Arc<Context>> {
     Router::new().route("/tasks", get(list)).route("/tasks/{id}", get(inspect))
@@ -59,18 +49,12 @@ async fn list(
     }
     asked.desired_states = filters.words("desired-state", TaskState::from_str_name)?;
     let request = ListTasksRequest { filters: Some(asked) };
-    let tasks = swarm.list_tasks(request).await?.into_inner().tasks;
-    let is_long = tasks.len() > SHORT_LIST_MAX;
-    let write = move || {
+    let found = swarm.list_tasks(request).await?.map(|found| found.tasks);
+    list::answer(found, move |tasks| {
         let mut shapes = TaskShapes::for_version(version.0);
-        json_list(tasks.iter().map(|task| shapes.shape(task)))
-    };
-    match is_long {
-        true => spawn_blocking(write).await.map_err(|error| {
-            ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot list tasks: {error}"))
-        }),
-        false => Ok(write()),
-    }
+        list::json(tasks.iter().map(|task| shapes.shape(task)))
+    })
+    .await
 }
 
 async fn inspect(

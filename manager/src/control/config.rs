@@ -9,7 +9,7 @@ use skep_proto::{
     },
 };
 use skep_store::{By, Object, Tables};
-use tonic::Status;
+use tonic::{Response, Status};
 
 use super::{
     ControlService, at_version,
@@ -32,13 +32,14 @@ pub(super) async fn get(
 pub(super) async fn list(
     control: &ControlService,
     request: ListConfigsRequest,
-) -> Result<ListConfigsResponse, Status> {
+) -> Result<Response<ListConfigsResponse>, Status> {
+    let visits = control.visits::<Config>(common_filter!(request.filters)?.by());
     let found = move |tables: &Tables| {
         let filter = common_filter!(request.filters)?;
         Ok(filter.list::<Config>(tables, own_labels, |_| true))
     };
-    let configs = control.query(Tables::count::<Config>, found).await?;
-    Ok(ListConfigsResponse { configs })
+    let configs = control.query(visits, found).await?;
+    Ok(configs.map(|configs| ListConfigsResponse { configs }))
 }
 
 /// Stores a new config.

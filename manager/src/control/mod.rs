@@ -37,8 +37,8 @@ use skep_proto::{
     swarmkit::{Meta, Version},
 };
 use skep_raft_group::RaftGroup;
-use skep_store::{Object, Store, Tables, Tx, View};
-use tonic::Status;
+use skep_store::{By, Object, Store, Tables, Tx, View};
+use tonic::{Response, Status};
 
 pub use ca_change::{CaChange, CaChangeError};
 use errors::ControlError;
@@ -87,15 +87,25 @@ impl ControlService {
     /// wait for lists.
     async fn query<R: Send + 'static>(
         &self,
-        visits: impl FnOnce(&Tables) -> usize,
+        visits: usize,
         compute: impl FnOnce(&Tables) -> Result<R, ControlError> + Send + 'static,
-    ) -> Result<R, Status> {
-        if visits(&self.store.view()) > INLINE_VISITS_MAX {
-            let answer = self.queries.run(move |view: View| compute(&view)).await?;
-            return Ok(answer.into_inner());
+    ) -> Result<Response<R>, Status> {
+        if visits > INLINE_VISITS_MAX {
+            return self.queries.run(move |view: View| compute(&view)).await;
         }
         let view = self.read().await?;
-        Ok(compute(&view)?)
+        Ok(Response::new(compute(&view)?))
+    }
+
+    /// How many objects a question to an index visits, as far as [`query`](Self::query) needs to know.
+    fn visits<T: Object>(&self, by: By) -> usize {
+        let view = self.store.view();
+        let any = match by {
+            By::All => return view.count::<T>(),
+            By::Or(any) => any,
+            by => vec![by],
+        };
+        any.into_iter().flat_map(|by| view.find::<T>(by)).take(INLINE_VISITS_MAX + 1).count()
     }
 
     /// Runs one transaction. When the future is dropped the write may still happen.

@@ -15,7 +15,7 @@ use skep_proto::{
     },
 };
 use skep_store::{By, Kind, Object, Tables, Tx, View};
-use tonic::Status;
+use tonic::{Response, Status};
 
 use super::{
     ControlService,
@@ -51,7 +51,8 @@ pub(super) async fn get(
 pub(super) async fn list(
     control: &ControlService,
     request: ListNetworksRequest,
-) -> Result<ListNetworksResponse, Status> {
+) -> Result<Response<ListNetworksResponse>, Status> {
+    let visits = control.visits::<Network>(common_filter!(request.filters)?.by());
     let with_status = network_status::is_asked(request.appdata.as_ref())?;
     let found = move |tables: &Tables| -> Result<Vec<Network>, ControlError> {
         let filter = common_filter!(request.filters)?;
@@ -63,11 +64,11 @@ pub(super) async fn list(
             network_status::add(&view, &mut networks);
             Ok(networks)
         };
-        control.queries.run(query).await?.into_inner()
+        control.queries.run(query).await?
     } else {
-        control.query(Tables::count::<Network>, found).await?
+        control.query(visits, found).await?
     };
-    Ok(ListNetworksResponse { networks })
+    Ok(networks.map(|networks| ListNetworksResponse { networks }))
 }
 
 /// Stores a new network. There is one ingress network at most.

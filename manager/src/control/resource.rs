@@ -9,7 +9,7 @@ use skep_proto::{
     },
 };
 use skep_store::Tables;
-use tonic::Status;
+use tonic::{Response, Status};
 
 use super::{
     ControlService, at_version,
@@ -32,15 +32,16 @@ pub(super) async fn get(
 pub(super) async fn list(
     control: &ControlService,
     request: ListResourcesRequest,
-) -> Result<ListResourcesResponse, Status> {
+) -> Result<Response<ListResourcesResponse>, Status> {
+    let visits = control.visits::<Resource>(common_filter!(request.filters)?.by());
     let found = move |tables: &Tables| {
         let filter = common_filter!(request.filters)?;
         let kind = request.filters.as_ref().map_or("", |filters| &filters.kind);
         let admits = |resource: &Resource| kind.is_empty() || resource.kind == kind;
         Ok(filter.list::<Resource>(tables, own_labels, admits))
     };
-    let resources = control.query(Tables::count::<Resource>, found).await?;
-    Ok(ListResourcesResponse { resources })
+    let resources = control.query(visits, found).await?;
+    Ok(resources.map(|resources| ListResourcesResponse { resources }))
 }
 
 /// Stores a new resource of a kind that there is.

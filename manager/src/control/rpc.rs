@@ -18,8 +18,7 @@ macro_rules! control {
                     &self,
                     request: Request<swarmkit::$Request>,
                 ) -> Result<Response<swarmkit::$Response>, Status> {
-                    let reply = $function(self, request.into_inner()).await?;
-                    Ok(Response::new(reply))
+                    Ok($function(self, request.into_inner()).await?.into())
                 }
             )*
         }

@@ -9,7 +9,7 @@ use skep_proto::{
     },
 };
 use skep_store::{By, Object, Tables};
-use tonic::Status;
+use tonic::{Response, Status};
 
 use super::{
     ControlService, at_version,
@@ -32,14 +32,15 @@ pub(super) async fn get(
 pub(super) async fn list(
     control: &ControlService,
     request: ListSecretsRequest,
-) -> Result<ListSecretsResponse, Status> {
+) -> Result<Response<ListSecretsResponse>, Status> {
+    let visits = control.visits::<Secret>(common_filter!(request.filters)?.by());
     let found = move |tables: &Tables| {
         let filter = common_filter!(request.filters)?;
         let secrets = filter.list::<Secret>(tables, own_labels, |secret| !secret.internal);
         Ok(secrets.into_iter().map(redact::secret).collect())
     };
-    let secrets = control.query(Tables::count::<Secret>, found).await?;
-    Ok(ListSecretsResponse { secrets })
+    let secrets = control.query(visits, found).await?;
+    Ok(secrets.map(|secrets| ListSecretsResponse { secrets }))
 }
 
 /// Stores a new secret.

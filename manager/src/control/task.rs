@@ -11,7 +11,7 @@ use skep_proto::{
     },
 };
 use skep_store::{By, Tables};
-use tonic::Status;
+use tonic::{Response, Status};
 
 use super::{
     ControlService,
@@ -33,9 +33,9 @@ pub(super) async fn get(
 pub(super) async fn list(
     control: &ControlService,
     request: ListTasksRequest,
-) -> Result<ListTasksResponse, Status> {
+) -> Result<Response<ListTasksResponse>, Status> {
     let own = request.filters.clone().unwrap_or_default();
-    let visits_all = matches!(by(&common_filter!(request.filters)?, &own), By::All);
+    let visits = control.visits::<Task>(by(&common_filter!(request.filters)?, &own));
     let found = move |tables: &Tables| -> Result<Vec<Task>, ControlError> {
         let filter = common_filter!(request.filters)?;
         for (len, what) in [
@@ -49,9 +49,8 @@ pub(super) async fn list(
         let admits = |task: &Task| admits(tables, &own, task);
         Ok(filter.list_by(by(&filter, &own), tables, service_labels, admits))
     };
-    let visits = |tables: &Tables| if visits_all { tables.count::<Task>() } else { 0 };
     let tasks = control.query(visits, found).await?;
-    Ok(ListTasksResponse { tasks })
+    Ok(tasks.map(|tasks| ListTasksResponse { tasks }))
 }
 
 /// The narrowest question to an index that covers the filters. Clients ask for the tasks of one service or node all the

@@ -10,7 +10,7 @@ use skep_proto::swarmkit::{
 };
 use skep_raft_group::{MemberState, RaftGroup, RaftGroupError};
 use skep_store::{By, Tables, Tx};
-use tonic::Status;
+use tonic::{Response, Status};
 
 use super::{
     ControlService, at_version,
@@ -37,7 +37,8 @@ pub(super) async fn get(
 pub(super) async fn list(
     control: &ControlService,
     request: ListNodesRequest,
-) -> Result<ListNodesResponse, Status> {
+) -> Result<Response<ListNodesResponse>, Status> {
+    let visits = control.visits::<Node>(common_filter!(request.filters)?.by());
     let group = control.group.clone();
     let found = move |tables: &Tables| {
         let filter = common_filter!(request.filters)?;
@@ -54,8 +55,8 @@ pub(super) async fn list(
         let members = members(&*group);
         Ok(nodes.into_iter().map(|node| with_status(node, &members)).collect())
     };
-    let nodes = control.query(Tables::count::<Node>, found).await?;
-    Ok(ListNodesResponse { nodes })
+    let nodes = control.query(visits, found).await?;
+    Ok(nodes.map(|nodes| ListNodesResponse { nodes }))
 }
 
 /// Replaces a node's spec. A demotion is refused when it would take the cluster's last manager or its quorum; the role

@@ -22,7 +22,7 @@ use skep_proto::{
     },
 };
 use skep_store::Tables;
-use tonic::Status;
+use tonic::{Response, Status};
 
 use super::{
     ControlService,
@@ -53,7 +53,8 @@ pub(super) async fn get(
 pub(super) async fn list(
     control: &ControlService,
     request: ListServicesRequest,
-) -> Result<ListServicesResponse, Status> {
+) -> Result<Response<ListServicesResponse>, Status> {
+    let visits = control.visits::<Service>(common_filter!(request.filters)?.by());
     let found = move |tables: &Tables| {
         let filter = common_filter!(request.filters)?;
         let runtimes = request.filters.as_ref().map_or(&[][..], |filters| &filters.runtimes);
@@ -63,8 +64,8 @@ pub(super) async fn list(
             runtimes.is_empty() || runtimes.contains(&task::runtime(task))
         }))
     };
-    let services = control.query(Tables::count::<Service>, found).await?;
-    Ok(ListServicesResponse { services })
+    let services = control.query(visits, found).await?;
+    Ok(services.map(|services| ListServicesResponse { services }))
 }
 
 /// Stores a new service.

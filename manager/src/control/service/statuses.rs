@@ -11,7 +11,7 @@ use skep_proto::{
     },
 };
 use skep_store::{By, Tables};
-use tonic::Status;
+use tonic::{Response, Status};
 
 use super::super::{ControlService, errors::ControlError};
 
@@ -22,7 +22,7 @@ const SERVICES_MAX: usize = 100_000;
 pub(in super::super) async fn statuses(
     control: &ControlService,
     request: ListServiceStatusesRequest,
-) -> Result<ListServiceStatusesResponse, Status> {
+) -> Result<Response<ListServiceStatusesResponse>, Status> {
     let asked = request.services.len();
     if asked > SERVICES_MAX {
         return Err(ControlError::argument(format!(
@@ -30,11 +30,8 @@ pub(in super::super) async fn statuses(
         ))
         .into());
     }
-    // Clients that follow one service ask all the time, and it rarely has most of the tasks.
-    let visits = |tables: &Tables| match asked {
-        0 | 1 => 0,
-        _ => tables.count::<Task>(),
-    };
+    let services = request.services.iter().filter_map(|id| id.parse().ok().map(By::Service));
+    let visits = asked + control.visits::<Task>(By::Or(services.collect()));
     let count = move |tables: &Tables| {
         // Each service is counted once, however often it is asked for.
         let mut counted: HashMap<&str, ServiceStatus> = HashMap::new();
@@ -42,7 +39,7 @@ pub(in super::super) async fn statuses(
         Ok(request.services.iter().map(|id| one(id.as_str())).collect())
     };
     let statuses = control.query(visits, count).await?;
-    Ok(ListServiceStatusesResponse { statuses })
+    Ok(statuses.map(|statuses| ListServiceStatusesResponse { statuses }))
 }
 
 /// The status of one service, as every list and explanation gives it.

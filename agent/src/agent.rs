@@ -72,6 +72,7 @@ impl SessionContext {
 
     /// Passes on the changes in a session message.
     pub fn seen_message(&self, seen: &mut LastSeen, message: &SessionMessage) {
+        self.executor.session_message_received();
         self.connector.managers(&message.managers);
         for change in seen.identity.update(message) {
             change.tell(&*self.identity);

@@ -51,6 +51,9 @@ pub trait Executor: Send + Sync + 'static {
         let _ = session_id;
     }
 
+    /// The session has had a message. A leader sends one when it opens or resumes the session.
+    fn session_message_received(&self) {}
+
     /// A manager has received these reports.
     fn acknowledged(&self, updates: &[TaskStatusUpdate]) {
         let _ = updates;

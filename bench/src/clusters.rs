@@ -35,6 +35,14 @@ pub fn skepd_program(given: Option<&Path>) -> anyhow::Result<PathBuf> {
     Ok(program)
 }
 
+/// The same for any number of given programs; at least one.
+pub fn skepd_programs(given: &[PathBuf]) -> anyhow::Result<Vec<PathBuf>> {
+    match given {
+        [] => Ok(vec![skepd_program(None)?]),
+        _ => given.iter().map(|program| skepd_program(Some(program))).collect(),
+    }
+}
+
 /// Starts a Skep cluster.
 pub async fn start_skep(
     program: &Path,

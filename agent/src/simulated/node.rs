@@ -224,6 +224,10 @@ impl Executor for SimulatedNode {
         self.config.witness.acknowledged(self, updates);
     }
 
+    fn session_message_received(&self) {
+        self.config.witness.session_message_received(self);
+    }
+
     fn heartbeat_answered(&self) {
         self.config.witness.heartbeat_answered(self);
     }

@@ -13,6 +13,11 @@ pub trait Witness: Send + Sync + 'static {
         let _ = (node, session_id);
     }
 
+    /// The session has had a message. A leader sends one when it opens or resumes the session.
+    fn session_message_received(&self, node: &SimulatedNode) {
+        let _ = node;
+    }
+
     /// New assignments, before the node acts on them.
     fn assigned(&self, node: &SimulatedNode, assignments: &Assignments) {
         let _ = (node, assignments);

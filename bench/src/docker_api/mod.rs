@@ -1,7 +1,7 @@
 //! `skep-bench docker-api`: what Docker's clients ask while a service starts, and large lists, of Skep's and of stock
 //! managers in turn. Each round uses new clusters with the same services, whose tasks run on simulated workers.
 
-mod client;
+pub mod client;
 mod measure;
 mod report;
 mod requests;

@@ -17,7 +17,7 @@ use serde::Serialize;
 use skep_testkit::skepd_process::{SETTLE_LIMIT, SkepdCluster};
 
 use crate::{
-    clusters::skepd_program,
+    clusters::skepd_programs,
     manager::{Kind, Manager, open_all},
     statistics::Summary,
 };
@@ -84,13 +84,8 @@ struct Results {
 impl Failover {
     /// Measures and prints. Fails if a median is too long or a write was lost.
     pub async fn run(self) -> anyhow::Result<()> {
-        let given = self.skepd.iter().map(|program| skepd_program(Some(program)));
-        let mut programs = given.collect::<anyhow::Result<Vec<_>>>()?;
-        if programs.is_empty() {
-            programs.push(skepd_program(None)?);
-        }
         let mut tested = Vec::new();
-        for program in programs {
+        for program in skepd_programs(&self.skepd)? {
             let victims =
                 Victims::start(&program, usize::from(self.managers), self.fault()).await?;
             tested.push((program, victims, Vec::new()));

@@ -12,8 +12,10 @@ use tonic::transport::Channel;
 use super::{
     load::{Load, running},
     node_states::NodeStates,
+    record::Step,
     worker_process::WorkerProcesses,
 };
+
 /// How long workers freeze unless told otherwise.
 const FREEZE_SECONDS: u64 = 60;
 /// Interval of the checks whether the cluster has settled. They cost the managers something.
@@ -26,6 +28,8 @@ pub struct Faults {
     pub kill_leader: bool,
     /// Freeze workers once all tasks run.
     pub freeze: Option<Freeze>,
+    /// Clients that ask for all tasks without a pause.
+    pub listers: usize,
 }
 
 impl Faults {
@@ -64,8 +68,12 @@ impl FromStr for Freeze {
 pub struct FaultResult {
     /// Whether the leader was killed.
     pub leader_killed: bool,
-    /// Time from the kill until every worker had registered with another leader.
+    /// Time from the kill until every worker had a session with another leader.
     pub registered_seconds: Option<f64>,
+    /// The same until each had its assignments from that leader.
+    pub assigned_seconds: Option<f64>,
+    /// Workers that had to connect again for it.
+    pub reconnected: usize,
     /// Workers that were frozen.
     pub frozen: usize,
     /// Of these, marked as unknown.
@@ -78,16 +86,18 @@ pub struct FaultResult {
     pub settled_seconds: Option<f64>,
 }
 
-/// Waits until every worker has registered since `killed_us`. Returns the time that it took.
-pub async fn registered_since(
+/// Waits until every worker has taken a step since `killed_us`. Returns the time that it took.
+pub async fn step_since(
+    step: Step,
     workers: &mut WorkerProcesses,
     killed_us: u64,
     load: &Load,
 ) -> anyhow::Result<Option<f64>> {
     let start = Instant::now();
     while start.elapsed() < load.limit {
-        let times = workers.registration_times()?;
+        let times = workers.step_times(step)?;
         if let (Some(first), Some(last)) = (times.first(), times.last())
+            && times.len() == load.nodes
             && *first >= killed_us
         {
             return Ok(Some((last - killed_us) as f64 / 1e6));

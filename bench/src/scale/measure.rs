@@ -9,13 +9,14 @@ use tonic::transport::Channel;
 
 use super::{
     cluster::Cluster,
-    faults::{FaultResult, registered_since, settled},
+    faults::{FaultResult, settled, step_since},
+    listers::Listers,
     load::{Load, assigned, create, join_workers, remove, wait, wait_for_reports},
     measured::Measured,
     moves::moves,
     networks,
     node_states::NodeStates,
-    record::now_us,
+    record::{Step, now_us},
     usage::{Reading, Usage},
     worker_process::WorkerProcesses,
     workers::Request,
@@ -35,6 +36,7 @@ pub async fn measure(cluster: &mut Cluster, load: &Load) -> anyhow::Result<Measu
 
     let managers_before = Reading::of(&cluster.target().pids)?;
     let workers_before = Reading::of(&workers.pids())?;
+    let listers = Listers::start(&cluster.docker_socket(), load.faults.listers);
     let (start, start_us) = (Instant::now(), now_us());
     let services = create(&mut control, load, &networks).await?;
     let created_seconds = start.elapsed().as_secs_f64();
@@ -71,6 +73,7 @@ pub async fn measure(cluster: &mut Cluster, load: &Load) -> anyhow::Result<Measu
         lost_nodes,
         started_twice,
         faults,
+        lists: listers.stop(),
         joined_seconds: workers.joined().as_secs_f64(),
         created_seconds,
         first_seconds: at(0.0),
@@ -108,7 +111,11 @@ impl Aftermath<'_> {
         let mut faults = FaultResult { leader_killed: killed.is_some(), ..Default::default() };
         let mut fault = killed.map(|(time, _)| time);
         if let Some((_, killed_us)) = killed {
-            faults.registered_seconds = registered_since(workers, killed_us, load).await?;
+            faults.assigned_seconds = step_since(Step::Assigned, workers, killed_us, load).await?;
+            faults.registered_seconds =
+                step_since(Step::InSession, workers, killed_us, load).await?;
+            let connected = workers.step_times(Step::Connected)?;
+            faults.reconnected = connected.iter().filter(|time| **time >= killed_us).count();
         }
         if let Some(freeze) = load.faults.freeze {
             workers.set_frozen(true)?;

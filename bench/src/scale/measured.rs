@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::{faults::FaultResult, usage::Usage};
+use super::{faults::FaultResult, listers::Lists, usage::Usage};
 
 /// The result of one measurement.
 #[derive(Clone, Debug, Serialize)]
@@ -27,6 +27,8 @@ pub struct Measured {
     pub started_twice: usize,
     /// What followed from the faults, if there were any.
     pub faults: Option<FaultResult>,
+    /// What the clients of `--listers` got.
+    pub lists: Lists,
     /// Time until all workers had joined and had a session.
     pub joined_seconds: f64,
     /// Time to create all services.
@@ -76,8 +78,12 @@ impl Measured {
 
     /// One-line summary.
     pub fn line(&self) -> String {
+        let lists = match self.lists {
+            Lists { answered: 0, failed: 0 } => String::new(),
+            Lists { answered, failed } => format!("; {answered} lists, {failed} failed"),
+        };
         format!(
-            "{:>8} {:>5} workers {:>3} networks {:>6} of {} tasks in {:.2} s: {:.0}/s",
+            "{:>8} {:>5} workers {:>3} networks {:>6} of {} tasks in {:.2} s: {:.0}/s{lists}",
             self.target,
             self.nodes,
             self.networks,

@@ -5,6 +5,7 @@ pub mod cluster;
 mod dashboards;
 pub mod faults;
 mod idle;
+mod listers;
 pub mod load;
 mod measure;
 mod measured;
@@ -90,6 +91,9 @@ pub struct Scale {
     /// Once all tasks run, freeze N of the workers for a time [default: 60 s]
     #[arg(long, value_name = "N[,SECONDS]")]
     freeze: Option<Freeze>,
+    /// Clients that ask the leader for all tasks without a pause, until the end of the measurement
+    #[arg(long, value_name = "N", default_value_t = 0, conflicts_with_all = ["kill_leader", "idle"])]
+    listers: u8,
     /// Watch for lost workers and tasks that start twice for this long after all tasks run
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = humantime::parse_duration)]
     observe: Duration,
@@ -211,7 +215,11 @@ impl Scale {
                                 Attachment::Overlay => usize::from(self.networks),
                             },
                             script: self.script.clone(),
-                            faults: Faults { kill_leader: self.kill_leader, freeze: self.freeze },
+                            faults: Faults {
+                                kill_leader: self.kill_leader,
+                                freeze: self.freeze,
+                                listers: self.listers.into(),
+                            },
                             observe: self.observe,
                             limit: self.limit,
                             round,

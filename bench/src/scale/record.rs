@@ -8,6 +8,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use skep_agent::{
     Assignments,
     simulated::{SimulatedNode, TaskInfo, Witness},
@@ -19,11 +20,22 @@ use skep_proto::{
 
 use super::moves::GivenTask;
 
+/// The steps in which a worker comes to a leader.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub enum Step {
+    /// It has opened a connection and a session. Not needed if its session is resumed.
+    Connected,
+    /// It has a message in its session.
+    InSession,
+    /// It has a complete set of assignments.
+    Assigned,
+}
+
 /// The record of all workers of a process.
 #[derive(Default)]
 pub struct Record {
-    /// The time of each worker's last registration, in Unix microseconds.
-    registered: Mutex<HashMap<NodeId, u64>>,
+    /// For each [`Step`], when each worker took it last, in Unix microseconds.
+    steps: [Mutex<HashMap<NodeId, u64>>; 3],
     heartbeats: AtomicUsize,
     messages: AtomicUsize,
     reports: AtomicUsize,
@@ -50,9 +62,15 @@ impl Record {
         sorted(&self.running.lock())
     }
 
-    /// The time of each worker's last registration, in ascending order.
-    pub fn registration_times(&self) -> Vec<u64> {
-        sorted(&self.registered.lock())
+    /// When each worker took a step last, in ascending order.
+    pub fn step_times(&self, step: Step) -> Vec<u64> {
+        sorted(&self.steps[step as usize].lock())
+    }
+
+    fn took(&self, node: &SimulatedNode, step: Step) {
+        if let Ok(id) = node.id().parse() {
+            self.steps[step as usize].lock().insert(id, now_us());
+        }
     }
 
     /// Number of answered heartbeats.
@@ -97,16 +115,21 @@ pub fn now_us() -> u64 {
 
 impl Witness for Record {
     fn registered(&self, node: &SimulatedNode, _: &str) {
-        if let Ok(id) = node.id().parse() {
-            self.registered.lock().insert(id, now_us());
-        }
+        self.took(node, Step::Connected);
+    }
+
+    fn session_message_received(&self, node: &SimulatedNode) {
+        self.took(node, Step::InSession);
     }
 
     fn heartbeat_answered(&self, _: &SimulatedNode) {
         self.heartbeats.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn assigned(&self, _: &SimulatedNode, _: &Assignments) {
+    fn assigned(&self, node: &SimulatedNode, assignments: &Assignments) {
+        if let Assignments::Complete(_) = assignments {
+            self.took(node, Step::Assigned);
+        }
         self.messages.fetch_add(1, Ordering::Relaxed);
     }
 

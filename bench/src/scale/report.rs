@@ -103,6 +103,8 @@ impl Report {
             "DOWN",
             "MOVED TASKS",
             "SETTLED S",
+            "RECONNECTED",
+            "ASSIGNED S",
         ]);
         let seconds = |time: Option<f64>| time.map_or("-".to_owned(), |time| format!("{time:.1}"));
         for measured in &self.measured {
@@ -117,6 +119,8 @@ impl Report {
                 faults.frozen_down.to_string(),
                 faults.moved.to_string(),
                 seconds(faults.settled_seconds),
+                faults.reconnected.to_string(),
+                seconds(faults.assigned_seconds),
             ]);
         }
         align(&mut table, None);
@@ -206,6 +210,7 @@ mod tests {
             lost_nodes: 0,
             started_twice: 0,
             faults: None,
+            lists: Default::default(),
             joined_seconds: 1.0,
             created_seconds: 0.1,
             first_seconds: 0.25,
@@ -247,6 +252,8 @@ WORKERS  TASKS  NETWORKS  TARGET  TASKS/S  RATIO  FIRST S  P50 S  P99 S         
         faulty.faults = Some(FaultResult {
             leader_killed: true,
             registered_seconds: Some(2.5),
+            assigned_seconds: Some(3.5),
+            reconnected: 4,
             frozen: 3,
             frozen_unknown: 3,
             frozen_down: 2,
@@ -254,8 +261,8 @@ WORKERS  TASKS  NETWORKS  TARGET  TASKS/S  RATIO  FIRST S  P50 S  P99 S         
             settled_seconds: None,
         });
         let expected = "\
-WORKERS  TASKS  LEADER  REGISTERED S  FROZEN  UNKNOWN  DOWN  MOVED TASKS  SETTLED S
-     10    100  killed           2.5       3        3     2           20          -";
+WORKERS  TASKS  LEADER  REGISTERED S  FROZEN  UNKNOWN  DOWN  MOVED TASKS  SETTLED S  RECONNECTED  ASSIGNED S
+     10    100  killed           2.5       3        3     2           20          -            4         3.5";
         let failure =
             "skep, round 1, 10 workers, 100 tasks: the cluster has not settled after the faults";
         assert_eq!(faulty.failure().as_deref(), Some(failure));

@@ -12,6 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::{
     moves::GivenTask,
+    record::Step,
     workers::{Answer, JoinOptions, Request},
 };
 
@@ -81,9 +82,9 @@ impl WorkerProcesses {
         self.times(&Request::Times)
     }
 
-    /// When each worker registered last, in Unix microseconds, in ascending order.
-    pub fn registration_times(&mut self) -> anyhow::Result<Vec<u64>> {
-        self.times(&Request::Registrations)
+    /// When each worker took a step last, in ascending order.
+    pub fn step_times(&mut self, step: Step) -> anyhow::Result<Vec<u64>> {
+        self.times(&Request::Steps(step))
     }
 
     /// All tasks that the workers were given.

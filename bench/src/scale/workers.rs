@@ -12,7 +12,10 @@ use serde::{Deserialize, Serialize};
 use skep_agent::fleet::{Fleet, FleetOptions};
 use tokio::sync::mpsc;
 
-use super::{moves::GivenTask, record::Record};
+use super::{
+    moves::GivenTask,
+    record::{Record, Step},
+};
 
 /// Timeout for all workers to get a session.
 const REGISTER_LIMIT: Duration = Duration::from_secs(600);
@@ -44,8 +47,8 @@ pub enum Request {
     Times,
     /// Ask for all tasks that the workers were ever given.
     Given,
-    /// Ask when each worker registered last.
-    Registrations,
+    /// Ask when each worker took a step last.
+    Steps(Step),
     /// Ask for the number of answered heartbeats.
     Heartbeats,
     /// Ask for the number of messages with assignments.
@@ -89,7 +92,7 @@ impl Workers {
                 Request::Count => Answer::Count(record.running_count()),
                 Request::Times => Answer::Times(record.running_times()),
                 Request::Given => Answer::Given(record.given()),
-                Request::Registrations => Answer::Times(record.registration_times()),
+                Request::Steps(step) => Answer::Times(record.step_times(step)),
                 Request::Heartbeats => Answer::Count(record.heartbeats()),
                 Request::Messages => Answer::Count(record.messages()),
                 Request::Reports => Answer::Count(record.reports()),

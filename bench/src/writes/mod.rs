@@ -9,7 +9,7 @@ use std::{fs, path::PathBuf, time::Duration};
 use anyhow::Context as _;
 
 use crate::{
-    clusters::{Via, skepd_program, start_docker, start_skep},
+    clusters::{Via, skepd_programs, start_docker, start_skep},
     manager::{Kind, Manager, open_all},
     process::peak_resident_bytes,
     target::Target,
@@ -33,9 +33,9 @@ pub struct Writes {
     /// Start this many Docker Engines as managers, as target "docker" (needs root)
     #[arg(long, value_name = "MANAGERS")]
     docker_cluster: Option<u8>,
-    /// Path of skepd [default: in the folder of this program]
+    /// Path of skepd; repeat it to compare programs in turn [default: in the folder of this program]
     #[arg(long, value_name = "PROGRAM")]
-    skepd: Option<PathBuf>,
+    skepd: Vec<PathBuf>,
     /// Managers that the writers use, in clusters started by this command
     #[arg(long, default_value = "leader")]
     via: Via,
@@ -74,13 +74,17 @@ impl Writes {
         );
         let mut targets = self.target.clone();
         // Dropping these stops the clusters.
-        let mut own = None;
+        let mut own = Vec::new();
         let mut docker = None;
         if let Some(count) = self.self_cluster {
-            let program = skepd_program(self.skepd.as_deref())?;
-            let (cluster, target) = start_skep(&program, count, self.via).await?;
-            own = Some(cluster);
-            targets.push(target);
+            for program in skepd_programs(&self.skepd)? {
+                let (cluster, mut target) = start_skep(&program, count, self.via).await?;
+                if self.skepd.len() > 1 {
+                    target.name = program.display().to_string();
+                }
+                own.push(cluster);
+                targets.push(target);
+            }
         }
         if let Some(count) = self.docker_cluster {
             let (hosts, target) = start_docker(count, self.via).await?;

@@ -13,6 +13,8 @@ use crate::{
 /// A protocol name that managers offer after `h2`, and no server chooses. It tells them from workers before the handshake,
 /// and proves nothing.
 pub(crate) const MANAGER_ALPN: &[u8] = b"skep-manager";
+/// The same for the connections of the raft transport, which offer both.
+pub(crate) const RAFT_ALPN: &[u8] = b"skep-raft";
 
 impl ServerTls for SecurityConfig {
     fn server_config(&self) -> Option<Arc<rustls::ServerConfig>> {
@@ -23,10 +25,23 @@ impl ServerTls for SecurityConfig {
 /// Connects to other managers with this node's certificate, and verifies theirs.
 impl Dial for SecurityConfig {
     fn dial(&self, addr: &str) -> Result<Channel, DialError> {
-        let mut tls = self.client_config();
-        Arc::make_mut(&mut tls).alpn_protocols.push(MANAGER_ALPN.to_vec());
-        connect::Dial::new(tls, PeerName::Manager)
-            .connect_lazy(addr)
-            .map_err(|_| DialError::InvalidAddress { addr: addr.to_owned() })
+        dial(self, addr, &[MANAGER_ALPN])
     }
+}
+
+/// The same for the raft transport: see [`RemoteListener::with_raft_runtime`](crate::RemoteListener::with_raft_runtime).
+pub struct RaftDial(pub SecurityConfig);
+
+impl Dial for RaftDial {
+    fn dial(&self, addr: &str) -> Result<Channel, DialError> {
+        dial(&self.0, addr, &[MANAGER_ALPN, RAFT_ALPN])
+    }
+}
+
+fn dial(security: &SecurityConfig, addr: &str, protocols: &[&[u8]]) -> Result<Channel, DialError> {
+    let mut tls = security.client_config();
+    Arc::make_mut(&mut tls).alpn_protocols.extend(protocols.iter().map(|name| name.to_vec()));
+    connect::Dial::new(tls, PeerName::Manager)
+        .connect_lazy(addr)
+        .map_err(|_| DialError::InvalidAddress { addr: addr.to_owned() })
 }

@@ -17,6 +17,7 @@ use skep_manager::{
     options::{Command, DaemonOptions, Options},
 };
 use tokio::{
+    runtime::{Handle, RuntimeFlavor},
     signal::unix::{SignalKind, signal},
     task::JoinSet,
 };
@@ -40,8 +41,11 @@ fn main() -> ExitCode {
         eprintln!("skepd: {error}");
         return ExitCode::from(2);
     }
-    // Two long lists would otherwise keep both threads of a small machine from raft, until another manager is elected.
-    skep_proto::codec::run_long_messages_with(|work| tokio::task::block_in_place(work));
+    // Two long lists would otherwise keep both threads of a small machine from the heartbeats of workers.
+    skep_proto::codec::run_long_messages_with(|work| match Handle::current().runtime_flavor() {
+        RuntimeFlavor::MultiThread => tokio::task::block_in_place(work),
+        _ => work(),
+    });
     let result = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()

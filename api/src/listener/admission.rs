@@ -1,6 +1,6 @@
 //! Admission control: nodes connect no faster than they are served.
 //!
-//! After a change of leader all workers connect again, and each gives up after 5 s. If all were served at once, all would
+//! When a manager is lost all its workers connect again, and each gives up after 5 s. If all were served at once, all would
 //! be too late, and come again. So only a few hundred are between their handshake and their first answer, and workers that
 //! are still connected are sent away only while there is room for them.
 

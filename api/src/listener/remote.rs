@@ -4,6 +4,7 @@ use std::{
     convert::Infallible,
     io,
     net::SocketAddr,
+    os::fd::AsFd as _,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -14,11 +15,12 @@ use rustls::server::Acceptor;
 use skep_ca::tcp_timeout;
 use tokio::{
     net::{TcpListener, TcpStream},
+    runtime::Handle,
     sync::Semaphore,
     task::JoinSet,
 };
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tonic::body::Body;
 use tower::Service;
 
@@ -28,7 +30,13 @@ use super::{
     stats::{ListenerStats, OpenGuard},
     worker,
 };
-use crate::{caller::Caller, fd_limit, identity::ServerTls, security::MANAGER_ALPN, subject};
+use crate::{
+    caller::Caller,
+    fd_limit,
+    identity::ServerTls,
+    security::{MANAGER_ALPN, RAFT_ALPN},
+    subject,
+};
 
 /// Maximum connections: ten thousand workers with two each while they switch managers, and some reserve.
 pub const CONNECTIONS_MAX: usize = 32_768;
@@ -47,6 +55,7 @@ pub struct RemoteListener {
     listener: TcpListener,
     tls: Arc<dyn ServerTls>,
     stats: Arc<ListenerStats>,
+    raft_runtime: Option<Handle>,
 }
 
 impl RemoteListener {
@@ -54,7 +63,13 @@ impl RemoteListener {
     pub async fn bind(addr: SocketAddr, tls: Arc<dyn ServerTls>) -> io::Result<Self> {
         let listener = TcpListener::bind(addr).await?;
         rustix::net::listen(&listener, BACKLOG)?;
-        Ok(Self { listener, tls, stats: Arc::default() })
+        Ok(Self { listener, tls, stats: Arc::default(), raft_runtime: None })
+    }
+
+    /// Serves the connections that managers open with [`RaftDial`](crate::RaftDial) on this runtime.
+    #[must_use]
+    pub fn with_raft_runtime(self, runtime: Handle) -> Self {
+        Self { raft_runtime: Some(runtime), ..self }
     }
 
     /// The bound address.
@@ -82,6 +97,7 @@ impl RemoteListener {
             admission: Arc::new(Admission::new()),
             anonymous: Arc::new(Semaphore::new(ANONYMOUS_CONNECTIONS_MAX)),
             tls: self.tls,
+            raft_runtime: self.raft_runtime,
             stats: self.stats.clone(),
         };
         let mut tasks = JoinSet::new();
@@ -139,6 +155,14 @@ struct ConnectionLimits {
     anonymous: Arc<Semaphore>,
     tls: Arc<dyn ServerTls>,
     stats: Arc<ListenerStats>,
+    raft_runtime: Option<Handle>,
+}
+
+/// A connection after its handshake.
+struct Secured<'a> {
+    stream: TlsStream<TcpStream>,
+    place: Place<'a>,
+    claims_raft: bool,
 }
 
 impl ConnectionLimits {
@@ -162,7 +186,7 @@ impl ConnectionLimits {
             stream = handshake => stream,
             () = stop.cancelled() => None,
         };
-        let (stream, place) = stream?;
+        let Secured { mut stream, place, claims_raft } = stream?;
         let caller = match caller(&stream, from) {
             Ok(caller) => caller,
             Err(error) => {
@@ -176,6 +200,16 @@ impl ConnectionLimits {
             return Some(
                 worker::admit(stream, caller, service, admission, place, stop).await?.boxed(),
             );
+        }
+        if let Some(runtime) =
+            self.raft_runtime.as_ref().filter(|_| claims_raft && caller.is_manager())
+        {
+            if let Err(error) = move_socket(stream.get_mut().0, runtime) {
+                tracing::debug!(%from, "raft's socket stays with the other connections: {error}");
+            }
+            let serving =
+                runtime.spawn(async { connection::serve(stream, caller, service, stop).await });
+            return Some(AbortOnDropHandle::new(serving).map(drop).boxed());
         }
         let anonymous = if caller.is_anonymous() {
             match self.anonymous.clone().try_acquire_owned() {
@@ -193,11 +227,7 @@ impl ConnectionLimits {
         Some(serving.map(|()| drop(anonymous)).boxed())
     }
 
-    async fn handshake(
-        &self,
-        stream: TcpStream,
-        from: SocketAddr,
-    ) -> Option<(TlsStream<TcpStream>, Place<'_>)> {
+    async fn handshake(&self, stream: TcpStream, from: SocketAddr) -> Option<Secured<'_>> {
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%from, "TCP_NODELAY not set: {error}");
         }
@@ -210,16 +240,16 @@ impl ConnectionLimits {
             tracing::debug!(%from, "connection closed: this node has no certificate yet");
             return None;
         };
-        let claims_manager = hello
-            .client_hello()
-            .alpn()
-            .is_some_and(|mut names| names.any(|name| name == MANAGER_ALPN));
+        let [claims_manager, claims_raft] = [MANAGER_ALPN, RAFT_ALPN].map(|wanted| {
+            hello.client_hello().alpn().is_some_and(|mut names| names.any(|name| name == wanted))
+        });
         let Some(place) = self.admission.place(claims_manager).await else {
             self.stats.handshakes_timed_out.fetch_add(1, Relaxed);
             tracing::debug!(%from, "connection closed: too many TLS handshakes for {PLACE_WAIT_MAX:?}");
             return None;
         };
-        Some((self.in_time(from, hello.into_stream(config)).await?, place))
+        let stream = self.in_time(from, hello.into_stream(config)).await?;
+        Some(Secured { stream, place, claims_raft })
     }
 
     /// The result of one half of a handshake; `None` if it failed or timed out, which is counted.
@@ -242,6 +272,13 @@ impl ConnectionLimits {
             }
         }
     }
+}
+
+/// Has another runtime wait for the socket.
+fn move_socket(socket: &mut TcpStream, to: &Handle) -> io::Result<()> {
+    let _entered = to.enter();
+    *socket = TcpStream::from_std(socket.as_fd().try_clone_to_owned()?.into())?;
+    Ok(())
 }
 
 fn caller(

@@ -216,7 +216,7 @@ impl Peer {
         let mut stock = false;
         while poll_fn(|cx| self.outbox.poll_filled(cx)).await {
             let addr = self.addr();
-            // The shared connection carries the forwarded calls of thousands of workers.
+            // Messages must not wait behind other calls.
             let outcome = match pool.apart(&addr) {
                 Err(error) => SendEnd::Failed(Status::unavailable(error.to_string())),
                 Ok(channel) if stock => {

@@ -34,7 +34,7 @@ pub const LISTEN_SUBSCRIPTIONS: &str = "/docker.swarmkit.v1.LogBroker/ListenSubs
 const RESUME_SESSION: &str = "/skep.v1.Sessions/ResumeSession";
 const RESUME_ASSIGNMENTS: &str = "/skep.v1.Sessions/ResumeAssignments";
 
-/// Streams that are resumed at a time. Thousands of calls at once would keep the new leader from raft.
+/// Streams that are resumed at a time. Thousands of calls at once would make the heartbeats behind them time out.
 pub const RESUMING_MAX: usize = 256;
 /// Longer than an election. After that this manager may be cut off, and the worker should try another one.
 pub const ELECTION_WAIT_MAX: Duration = Duration::from_secs(3);

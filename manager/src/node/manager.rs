@@ -168,13 +168,13 @@ impl Manager {
         let node_id = security.identity().node_id;
         let state_dir = raft_dir.parent().unwrap_or(&raft_dir).to_owned();
         let frontend =
-            Frontend::listen(security, clock, remote, advertise, state_dir, remotes, &stop);
-        let Frontend { security, store, pool, advertise, .. } = &frontend;
+            Frontend::listen(security, clock, remote, advertise, state_dir, remotes, &stop).await?;
+        let Frontend { pool, advertise, .. } = &frontend;
         let joins = matches!(start, ManagerStart::Join(_) | ManagerStart::Rejoin(_));
         let log = open_log(&raft_dir, &keyring, joins).await?;
         let entry = GroupEntry::new(start, pool, node_id, advertise).await?;
         let (seed, initial_members) = (entry.seed.clone(), entry.initial_members.clone());
-        let running = start_raft(entry, log, store, security, pool, advertise).await?;
+        let running = start_raft(entry, log, &frontend).await?;
         let started =
             frontend.serve(running, seed, initial_members, key_file, availability, stop.clone());
         guard.disarm();

@@ -19,6 +19,7 @@ pub mod machine;
 mod manager;
 mod raft_admin;
 mod raft_group_handle;
+mod raft_thread;
 mod remote;
 mod restore;
 mod run;

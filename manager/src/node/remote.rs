@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, body::Body, server::NamedService as _, service::Routes};
 use tower::{Service, ServiceExt as _};
 
-use super::{NodeError, identity::RaftLeader};
+use super::{NodeError, identity::RaftLeader, raft_thread::RaftThread};
 
 /// Services that are not there from the start.
 #[derive(Clone)]
@@ -116,8 +116,8 @@ impl Remote {
         })
     }
 
-    /// Serves until `closing`.
-    pub async fn serve(self, relay: Relay, closing: CancellationToken) {
-        self.listener.serve(relay, closing).await;
+    /// Serves until `closing`, and ends raft's thread when its connections are closed.
+    pub async fn serve(self, relay: Relay, raft: RaftThread, closing: CancellationToken) {
+        self.listener.with_raft_runtime(raft.runtime().clone()).serve(relay, closing).await;
     }
 }

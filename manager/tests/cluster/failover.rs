@@ -1,13 +1,21 @@
 //! Kills the leader with SIGKILL or stops it with SIGTERM while a client writes.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
+use skep_ca::Clock;
+use skep_proto::skep::{GetRaftStatusRequest, TransferLeadershipRequest};
 use skep_testkit::skepd_process::{SETTLE_LIMIT, SkepdCluster};
 
-use crate::support::{cluster, create, create_surely, names};
+use crate::{
+    in_process::Member,
+    support::{cluster, create, create_surely, names},
+};
 
 /// Writes through another manager while the leader ends by `end`. Every acknowledged write must exist once.
 async fn leader_ends(mut cluster: SkepdCluster, end: impl AsyncFnOnce(&mut SkepdCluster, usize)) {
@@ -76,7 +84,7 @@ async fn leadership_can_be_transferred_to_a_given_manager() {
     let leader = cluster.leader().await.unwrap();
     let chosen = (leader + 1) % 3;
     let target = cluster.managers[chosen].name().to_owned();
-    let request = skep_proto::skep::TransferLeadershipRequest { target };
+    let request = TransferLeadershipRequest { target };
     // Ask a third manager, which forwards the request.
     let asked = &cluster.managers[(leader + 2) % 3];
     asked.raft_client().transfer_leadership(request).await.unwrap();
@@ -119,4 +127,29 @@ async fn writes_without_a_quorum_are_refused_and_work_again_after() {
     cluster.managers[other].restart().await.unwrap();
     create_surely(&cluster.managers[kept], "after").await;
     assert_eq!(names(&cluster.managers[kept]).await.len(), 2);
+}
+
+/// The leader runs on the only thread of this test.
+#[tokio::test]
+async fn a_leader_that_is_busy_for_longer_than_an_election_timeout_stays() {
+    let others = cluster(2).await;
+    let other = &others.managers[0];
+    let leader = Member::start("busy", &Clock::system()).await;
+    let token = other.keys().await.unwrap().manager_join_token;
+    leader.join_at(other.addr().to_string(), &token).await.unwrap();
+    other.wait_until_ready(3, 3).await.unwrap();
+    let request = TransferLeadershipRequest { target: "busy".into() };
+    other.raft_client().transfer_leadership(request).await.unwrap();
+    let term = async |write| {
+        // Both followers know the leader after that.
+        for manager in &others.managers {
+            create_surely(manager, &format!("{write}-{}", manager.name())).await;
+        }
+        let status = other.raft_client().get_raft_status(GetRaftStatusRequest {}).await.unwrap();
+        assert!(!status.get_ref().swarmkit_compatible);
+        status.get_ref().term
+    };
+    let before = term("before").await;
+    std::thread::sleep(Duration::from_secs(4));
+    assert_eq!(term("after").await, before);
 }

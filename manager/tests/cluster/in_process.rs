@@ -100,8 +100,13 @@ impl Member {
 
     /// Joins the cluster of this manager.
     pub async fn join(&self, manager: &Node, token: &str) -> Result<Arc<Node>, DaemonError> {
+        self.join_at(manager.advertised_addr(), token).await
+    }
+
+    /// Joins the cluster of the manager at this address.
+    pub async fn join_at(&self, addr: String, token: &str) -> Result<Arc<Node>, DaemonError> {
         let options = JoinOptions {
-            remotes: vec![manager.advertised_addr()],
+            remotes: vec![addr],
             token: token.to_owned(),
             advertise: None,
             availability: None,

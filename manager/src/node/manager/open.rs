@@ -3,17 +3,16 @@
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 use rand::RngCore as _;
-use skep_api::{ChannelPool, GrpcTransport, RaftServices, raft_transport::Refusal};
-use skep_ca::SecurityConfig;
+use skep_api::{ChannelPool, GrpcTransport, RaftDial, RaftServices, raft_transport::Refusal};
 use skep_raft::{
     Config as RaftConfig, Keyring, NodeHandle, RaftId, StartError,
     storage::{FileLog, FileLogConfig, RealDisk},
 };
-use skep_store::Store;
 use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
-use super::join::GroupEntry;
+use super::{join::GroupEntry, wire::Frontend};
 use crate::node::{
     NodeError,
     address::is_specific,
@@ -52,18 +51,15 @@ pub struct RunningRaft {
     pub refusals: watch::Receiver<BTreeMap<RaftId, Refusal>>,
 }
 
-/// Starts the raft node over the log and the store. `pool` has the connections to the other managers.
+/// Starts the raft node over the log and the store.
 pub async fn start_raft(
     entry: GroupEntry,
     log: FileLog,
-    store: &Store,
-    security: &SecurityConfig,
-    pool: &ChannelPool,
-    advertise: &str,
+    frontend: &Frontend,
 ) -> Result<RunningRaft, NodeError> {
+    let Frontend { security, store, pool, advertise, raft_runtime, .. } = frontend;
     // Separate connections: heartbeats must not wait behind forwarded calls of workers.
-    let raft_pool = ChannelPool::new(Arc::new(security.clone()));
-    let transport = GrpcTransport::with_payloads(raft_pool, Arc::new(StorePayloads));
+    let raft_pool = ChannelPool::new(Arc::new(RaftDial(security.clone())));
     let proposer = Arc::new(RaftProposer::default());
     let (machine, leadership) = Machine::new(store.clone(), proposer.clone());
     let mut config = RaftConfig::new(entry.timing, rand::rng().next_u64());
@@ -72,17 +68,24 @@ pub async fn start_raft(
         config.snapshot_entries = seed.snapshot_interval;
     }
     let joined_as = entry.joined_as();
-    let started =
-        skep_raft::start(config, entry.start, log, machine, Arc::new(transport.clone())).await;
+    let starting = raft_runtime.spawn(async move {
+        let transport = GrpcTransport::with_payloads(raft_pool, Arc::new(StorePayloads));
+        let raft = skep_raft::start(config, entry.start, log, machine, Arc::new(transport.clone()))
+            .await?;
+        proposer.connect(raft.clone());
+        transport.report_to(Arc::new(raft.clone()));
+        Ok::<_, StartError>((raft, transport))
+    });
+    let started = AbortOnDropHandle::new(starting)
+        .await
+        .map_err(|error| NodeError::Ended(error.to_string()))?;
     if let (Err(_), Some(raft_id)) = (&started, joined_as) {
         // The group has admitted a member that does not run.
         if let Err(reason) = join_group::leave(pool, &entry.initial_members, raft_id).await {
             warn!(reason, "the raft group still counts this manager, which has no log");
         }
     }
-    let raft = started?;
-    proposer.connect(raft.clone());
-    transport.report_to(Arc::new(raft.clone()));
+    let (raft, transport) = started?;
     let refusals = transport.refusals();
     let services = RaftServices::new();
     let admission = Admission::new(raft.clone(), store.clone(), pool.clone());

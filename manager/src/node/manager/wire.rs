@@ -11,7 +11,7 @@ use skep_raft::NodeHandle;
 use skep_raft_group::RaftGroup;
 use skep_relay::{Relay, Term};
 use skep_store::Store;
-use tokio::sync::watch;
+use tokio::{runtime::Handle, sync::watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{Manager, ManagerTask, open::RunningRaft};
@@ -21,9 +21,11 @@ use crate::{
     gossip,
     leader::{LeaderContext, LeaderServices, ManagerContext, defaults::ClusterSeed},
     node::{
+        NodeError,
         identity::{NodeIdentity, RaftLeader, StoreBlacklist},
         raft_admin::RaftAdminService,
         raft_group_handle::RaftGroupHandle,
+        raft_thread::RaftThread,
         remote::{DeferredLeader, DeferredServices, Remote},
         run::{SettingsSync, run},
         services,
@@ -39,6 +41,8 @@ pub struct Frontend {
     /// Connections to the other managers.
     pub pool: ChannelPool,
     pub advertise: String,
+    /// Runs for as long as the listener.
+    pub raft_runtime: Handle,
     /// The folder whose disk a report is about.
     state_dir: PathBuf,
     remotes: Arc<Remotes>,
@@ -54,7 +58,7 @@ pub struct Frontend {
 
 impl Frontend {
     /// Starts the remote listener, on which only Health answers for now.
-    pub fn listen(
+    pub async fn listen(
         security: SecurityConfig,
         clock: Clock,
         remote: Remote,
@@ -62,7 +66,9 @@ impl Frontend {
         state_dir: PathBuf,
         remotes: Arc<Remotes>,
         stop: &CancellationToken,
-    ) -> Frontend {
+    ) -> Result<Frontend, NodeError> {
+        let raft_thread = RaftThread::start().await.map_err(|error| NodeError::Ended(format!("cannot start a thread for raft: {error}; raise the limits of threads and open files")))?;
+        let raft_runtime = raft_thread.runtime().clone();
         let store_clock = clock.clone();
         let store = Store::new(Arc::new(move || store_clock.now()), StdRng::from_os_rng());
         let pool = ChannelPool::new(Arc::new(security.clone()));
@@ -82,8 +88,8 @@ impl Frontend {
         let remote_gateway = Gateway::remote(gateway.clone(), services.clone()).until(stop.clone());
         let relay =
             Relay::new(skep_relay::Gateway::new(remote_gateway), store.clone(), stop.clone());
-        tokio::spawn(remote.serve(relay.clone(), closing));
-        Frontend {
+        tokio::spawn(remote.serve(relay.clone(), raft_thread, closing));
+        Ok(Frontend {
             security,
             clock,
             store,
@@ -98,7 +104,8 @@ impl Frontend {
             leader,
             gossip_addr,
             listening,
-        }
+            raft_runtime,
+        })
     }
 
     /// Starts the services and the loops over a running raft node.

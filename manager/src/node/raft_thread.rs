@@ -1,0 +1,38 @@
+//! The thread of the raft node and its connections. On the other threads, its messages would wait behind the calls of
+//! thousands of workers, and a leader that is short of CPU would lose its followers.
+
+use std::{convert::Infallible, io, thread};
+
+use tokio::{
+    runtime::{Builder, Handle},
+    sync::oneshot,
+};
+
+/// A thread with a runtime. Dropping it ends the thread and its tasks.
+pub struct RaftThread {
+    runtime: Handle,
+    _running: oneshot::Sender<Infallible>,
+}
+
+impl RaftThread {
+    /// Starts the thread.
+    pub async fn start() -> io::Result<RaftThread> {
+        let (running, dropped) = oneshot::channel();
+        let (started, runtime) = oneshot::channel();
+        // A runtime may be dropped only outside of other ones, so it is made here too.
+        let run = move || match Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => {
+                let _ = started.send(Ok(runtime.handle().clone()));
+                let _ = runtime.block_on(dropped);
+            }
+            Err(error) => drop(started.send(Err(error))),
+        };
+        thread::Builder::new().name("raft".to_owned()).spawn(run)?;
+        Ok(RaftThread { runtime: runtime.await.map_err(io::Error::other)??, _running: running })
+    }
+
+    /// Its runtime.
+    pub fn runtime(&self) -> &Handle {
+        &self.runtime
+    }
+}

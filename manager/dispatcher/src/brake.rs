@@ -5,9 +5,11 @@
 //! all of them again would overload the nodes that are left. So only so many nodes may be declared down at once, and the
 //! others follow slowly. Until then they are unknown, and keep their tasks.
 
-use std::{fmt, time::Duration};
+use std::{fmt, ops::Range, time::Duration};
 
 use skep_proto::lost_nodes::LostNodeLimits;
+
+use super::timing::RETURN_TIME;
 
 /// Fewer silent nodes than this are not most of a swarm, however small it is.
 const MOST_MIN: usize = 5;
@@ -17,6 +19,10 @@ const ALL_MIN: usize = 3;
 const MOST_SLOWDOWN: f64 = 10.0;
 /// The least rate, in nodes a minute, so that any swarm repairs itself in the end.
 const PER_MINUTE_MIN: f64 = 1.0;
+/// When so many nodes are silent while as many have just come back, the silent ones are probably waiting behind them.
+const RETURNING_MIN: usize = 30;
+/// They are waited for no longer than this: some nodes may come and go all the time.
+const RETURNING_TIME_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// How many of the nodes that run tasks are silent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,6 +31,8 @@ pub struct Census {
     pub nodes: usize,
     /// Of these, those that are overdue, silent, or were declared down lately.
     pub silent: usize,
+    /// Those that have just registered, and had not failed.
+    pub returned: usize,
 }
 
 /// Why silent nodes are not declared down yet.
@@ -36,15 +44,23 @@ pub enum Hold {
     Most(Census),
     /// None is left that could take over.
     All(Census),
+    /// Others keep coming back, as they do when the managers are overloaded.
+    Returning(Census),
 }
 
 impl fmt::Display for Hold {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Hold::Many(Census { nodes, silent }) | Hold::Most(Census { nodes, silent }) => {
+            Hold::Many(Census { nodes, silent, .. }) | Hold::Most(Census { nodes, silent, .. }) => {
                 write!(
                     f,
                     "{silent} of {nodes} nodes fell silent together, so their tasks move slowly"
+                )
+            }
+            Hold::Returning(Census { nodes, silent, .. }) => {
+                write!(
+                    f,
+                    "{silent} of {nodes} nodes are silent while many others reconnect, so their tasks stay for now"
                 )
             }
             Hold::All(Census { nodes, .. }) => {
@@ -59,6 +75,8 @@ impl fmt::Display for Hold {
 pub struct Brake {
     /// Nodes that may be declared down now, and when that was computed. `None` before the first loss.
     allowance: Option<(f64, Duration)>,
+    /// Since when many nodes are coming back, and when the last of them are back.
+    returning: Range<Duration>,
 }
 
 impl Brake {
@@ -70,7 +88,7 @@ impl Brake {
         limits: &LostNodeLimits,
         census: Census,
     ) -> (usize, Hold) {
-        let Census { nodes, silent } = census;
+        let Census { nodes, silent, .. } = census;
         let at_once = limits.at_once(nodes) as f64;
         let per_minute = (limits.per_minute(nodes) as f64).max(PER_MINUTE_MIN);
         // Whoever allows the loss of all nodes at once wants no brake.
@@ -80,6 +98,9 @@ impl Brake {
         }
         if nodes >= ALL_MIN && silent >= nodes {
             return (0, Hold::All(census));
+        }
+        if self.are_returning(now, census) {
+            return (0, Hold::Returning(census));
         }
         let (at_once, per_minute, hold) = if silent >= MOST_MIN && 2 * silent > nodes {
             (1.0, (per_minute / MOST_SLOWDOWN).max(PER_MINUTE_MIN), Hold::Most(census))
@@ -92,6 +113,14 @@ impl Brake {
         let allowance = grown.min(at_once.max(1.0));
         self.allowance = Some((allowance, now));
         (allowance as usize, hold)
+    }
+
+    fn are_returning(&mut self, now: Duration, census: Census) -> bool {
+        if census.silent.min(census.returned) >= RETURNING_MIN {
+            let since = if self.returning.contains(&now) { self.returning.start } else { now };
+            self.returning = since..now + RETURN_TIME;
+        }
+        self.returning.contains(&now) && now < self.returning.start + RETURNING_TIME_MAX
     }
 
     /// So many nodes were declared down.

@@ -29,7 +29,7 @@ use skep_proto::{
 
 use super::{
     brake::{Brake, Census, Hold},
-    timing::{LOST_LATELY, ORPHANED_AFTER, return_time},
+    timing::{LOST_LATELY, ORPHANED_AFTER, RETURN_TIME, return_time},
 };
 
 /// How often nodes that the brake holds are looked at again. Each time, all nodes are counted.
@@ -89,6 +89,16 @@ enum NodeState {
 }
 
 impl NodeState {
+    fn has_failed(&self) -> bool {
+        match self {
+            NodeState::Unknown { .. } | NodeState::Registering { .. } => false,
+            NodeState::Live { engine_died, .. } | NodeState::Silent { engine_died, .. } => {
+                *engine_died
+            }
+            NodeState::Down { .. } => true,
+        }
+    }
+
     /// When something happens unless the node does something. `None` for silent nodes: they are in a queue of their own.
     fn deadline(&self) -> Option<u64> {
         match self {
@@ -157,6 +167,8 @@ struct Watched {
     queued_as: u64,
     /// Managers without an engine run no tasks, so their silence says nothing about the others.
     runs_tasks: bool,
+    /// Until when it counts as one that has just come back.
+    returned_until: u64,
 }
 
 impl Liveness {
@@ -172,6 +184,11 @@ impl Liveness {
             let returned = now + return_time(self.silent.len());
             self.excuse(returned);
             self.next_return = returned + RETURN_PAUSES * (returned - now);
+        }
+        if let Some(watched) =
+            self.nodes.get_mut(&node).filter(|watched| !watched.state.has_failed())
+        {
+            watched.returned_until = millis(now + RETURN_TIME);
         }
         self.set(node, NodeState::Registering { deadline: millis(now + grace) });
     }
@@ -368,6 +385,7 @@ impl Liveness {
                 NodeState::Unknown { .. } | NodeState::Registering { .. } => false,
             };
             census.nodes += 1;
+            census.returned += usize::from(millis(now) < watched.returned_until);
             census.silent += usize::from(silent);
         }
         census
@@ -379,8 +397,10 @@ impl Liveness {
             Some(deadline) => self.queue.push(Reverse((deadline, self.queued, node))),
             None => self.silent.push_back((node, self.queued, false)),
         }
-        let runs_tasks = self.nodes.get(&node).is_none_or(|watched| watched.runs_tasks);
-        self.nodes.insert(node, Watched { state, queued_as: self.queued, runs_tasks });
+        let (runs_tasks, returned_until) =
+            self.nodes.get(&node).map_or((true, 0), |was| (was.runs_tasks, was.returned_until));
+        self.nodes
+            .insert(node, Watched { state, queued_as: self.queued, runs_tasks, returned_until });
         // Registering again and again leaves stale entries of far deadlines behind: never more than nodes.
         if self.queue.len() > 2 * self.nodes.len() + 64 {
             let nodes = &self.nodes;

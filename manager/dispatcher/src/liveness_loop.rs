@@ -32,6 +32,7 @@ pub(super) async fn sweep(leadership: &Leadership) {
     let mut lateness = Lateness::default();
     let mut last = (Instant::now(), SystemTime::now());
     loop {
+        leadership.metrics.held_nodes.set(leadership.liveness.lock().held() as i64);
         ticks.tick().await;
         let now = (Instant::now(), SystemTime::now());
         let (steady, wall) = (now.0 - last.0, now.1.duration_since(last.1).unwrap_or_default());
@@ -70,7 +71,6 @@ pub(super) async fn sweep(leadership: &Leadership) {
         for expired in expired {
             act(leadership, expired).await;
         }
-        leadership.metrics.held_nodes.set(leadership.liveness.lock().held() as i64);
     }
 }
 

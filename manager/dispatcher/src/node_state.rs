@@ -131,7 +131,7 @@ mod tests {
             (node(Down, HEARTBEAT_FAILURE, "a"), NodeChange::Unknown, "-"),
             (
                 node(Ready, "", "a"),
-                NodeChange::Held(Hold::All(Census { nodes: 9, silent: 9 })),
+                NodeChange::Held(Hold::All(Census { nodes: 9, silent: 9, returned: 0 })),
                 "UNKNOWN heartbeat failure: all 9 nodes fell silent together, so their tasks stay @a old",
             ),
             (

@@ -12,7 +12,7 @@ pub const GRACE_PERIODS: u32 = 3;
 /// After a change of leader nodes get twice the grace: they must first notice, and find the new one.
 pub const UNKNOWN_GRACE_PERIODS: u32 = 2 * GRACE_PERIODS;
 /// Heartbeats of all nodes together in a second. Beyond, the period grows with the number of nodes. Each costs the leader
-/// some 100 µs, so all together take a twentieth of a core at most.
+/// less than 100 µs, so all together take a twentieth of a core at most.
 pub const HEARTBEATS_PER_SECOND_MAX: u32 = 500;
 /// Heartbeats are due at multiples of this, so that many arrive together: one after the other, each costs half as much as
 /// alone. Short enough for the next slot to be far from the end of the grace.

@@ -220,3 +220,30 @@ fn a_leader_that_stalls_takes_no_healthy_node_for_dead() {
         assert_eq!(world.lost.len(), 3, "it still finds the dead ones");
     }
 }
+
+#[test]
+fn nodes_that_wait_for_overloaded_managers_are_not_lost() {
+    let mut world = World::new(nodes(), 1);
+    world.run(2 * MINUTE);
+    // All lose their sessions, and get through again within minutes.
+    world.calls.clear();
+    for index in 0..nodes() {
+        world.call_within(index, Call::Register, 3 * MINUTE);
+    }
+    world.run(10 * MINUTE);
+    assert_eq!((world.lost.len(), world.lives.held()), (0, 0));
+}
+
+#[test]
+fn nodes_that_come_and_go_do_not_hide_a_failure_for_ever() {
+    let mut world = World::new(1_000, 1);
+    world.run(2 * MINUTE);
+    world.set_silent(40, true);
+    for (minutes, lost) in [(9, 0), (2, 40)] {
+        for _ in 0..6 * minutes {
+            (100..150).for_each(|index| world.call_within(index, Call::Register, Duration::ZERO));
+            world.run(MINUTE / 6);
+        }
+        assert_eq!(world.lost.len(), lost);
+    }
+}

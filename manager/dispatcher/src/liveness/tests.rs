@@ -108,7 +108,7 @@ fn when_all_nodes_fall_silent_none_is_down_until_one_is_back() {
     }
     lives.live(node("manager"), session("m"), beat(1_000_000));
     lives.set_runs_tasks(&node("manager"), false);
-    let census = Census { nodes: 3, silent: 3 };
+    let census = Census { nodes: 3, silent: 3, returned: 0 };
     let silent = |name| Expired::Silent { node: node(name), session: Some(session(name)) };
     let held = |name| Expired::Held { node: node(name), hold: Hold::All(census) };
     let mut expected = ["a", "b", "c"].map(silent).to_vec();

@@ -19,7 +19,7 @@ use tower::{Service, ServiceExt as _, util::BoxCloneSyncService};
 pub use swarm::Swarm;
 
 /// The time in which a manager has to answer, as in the stock engine.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
+pub(crate) const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Answers gRPC requests.
 type Services = BoxCloneSyncService<Request<Body>, Response<Body>, Status>;

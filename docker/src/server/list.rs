@@ -1,19 +1,45 @@
 //! Answers with lists, which may have a hundred thousand objects.
 
-use std::cell::Cell;
+use std::{cell::Cell, sync::Arc};
 
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use http::{Extensions, StatusCode};
 use http_body_util::BodyExt as _;
 use serde::{Serialize, Serializer};
-use tokio::task::spawn_blocking;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    task::spawn_blocking,
+    time::timeout,
+};
 
 use super::{error::ApiError, reply::Json};
+use crate::backend::ANSWER_TIME_MAX;
 
-/// Objects that are written at once. Thousands take so long that the messages between managers would wait for the thread,
-/// and the others would elect another leader.
+/// Objects that are written at once. Thousands take so long that the heartbeats of workers would wait for the thread.
 const SHORT_LIST_MAX: usize = 200;
+
+/// Lists of all tasks at a time. Each takes kilobytes for a task, also on a manager that only passes it on.
+const TURNS: usize = 2;
+
+/// The turns of those who ask for all tasks.
+pub struct Turns(Arc<Semaphore>);
+
+impl Turns {
+    pub fn new() -> Turns {
+        Turns(Arc::new(Semaphore::new(TURNS)))
+    }
+
+    /// Waits for a turn.
+    pub async fn take(&self) -> Result<OwnedSemaphorePermit, ApiError> {
+        let turn = timeout(ANSWER_TIME_MAX, self.0.clone().acquire_owned()).await;
+        turn.ok().and_then(Result::ok).ok_or_else(|| {
+            let text =
+                "too many clients ask for all tasks; try again, or filter by service or node";
+            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text)
+        })
+    }
+}
 
 /// Answers with what `write` makes of a manager's objects.
 pub async fn answer<T: Send + 'static>(
@@ -56,4 +82,32 @@ pub fn json<T: Serialize>(values: impl Iterator<Item = T>) -> Response {
         }
     }
     Json(List(Cell::new(Some(values)))).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_without_a_turn_is_told_to_try_again() {
+        let turns = Turns::new();
+        let taken = futures::future::join_all((0..TURNS).map(|_| turns.take())).await;
+        let refusal = turns.take().await.unwrap_err().into_response();
+        assert_eq!(refusal.status(), StatusCode::SERVICE_UNAVAILABLE);
+        drop(taken);
+        assert!(turns.take().await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_long_list_counts_for_the_manager_until_its_text_is_dropped() {
+        let (numbers, turn) = (Vec::from_iter(0..=SHORT_LIST_MAX), Arc::new(()));
+        let mut found = tonic::Response::new(numbers.clone());
+        found.extensions_mut().insert(turn.clone());
+        let response = answer(found, |numbers| json(numbers.iter())).await.unwrap();
+        let text = response.into_body().frame().await.unwrap().unwrap().into_data().unwrap();
+        assert_eq!(serde_json::from_slice::<Vec<usize>>(&text).unwrap(), numbers);
+        assert_eq!(Arc::strong_count(&turn), 2);
+        drop(text);
+        assert_eq!(Arc::strong_count(&turn), 1);
+    }
 }

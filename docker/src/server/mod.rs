@@ -66,6 +66,7 @@ struct Context {
     engine: Option<Engine>,
     /// Set if the engine follows the daemon into its swarm.
     membership: OnceLock<Membership>,
+    all_tasks: list::Turns,
 }
 
 impl Context {
@@ -86,7 +87,12 @@ impl Server {
     /// Answers with the services of `backend`, and with the engine behind a socket where the swarm is not concerned.
     pub fn new(backend: Backend, engine: Option<&Path>) -> Server {
         let engine = engine.map(Engine::new);
-        let context = Arc::new(Context { backend, engine, membership: OnceLock::new() });
+        let context = Arc::new(Context {
+            backend,
+            engine,
+            membership: OnceLock::new(),
+            all_tasks: list::Turns::new(),
+        });
         let router = Router::new()
             .route("/_ping", get(system::ping).head(system::ping))
             .route("/events", get(events::events))
@@ -114,7 +120,7 @@ impl Server {
         daemon: watch::Receiver<T>,
         shutdown: CancellationToken,
     ) {
-        let Context { backend, engine, membership } = &*self.context;
+        let Context { backend, engine, membership, .. } = &*self.context;
         if let Some(engine) = engine {
             let membership =
                 membership.get_or_init(|| Membership::new(backend.clone(), engine.clone()));

@@ -48,9 +48,15 @@ async fn list(
         asked.node_ids.push(find::<swarmkit::Node>(&mut swarm, &node).await?.id);
     }
     asked.desired_states = filters.words("desired-state", TaskState::from_str_name)?;
+    let narrowing = [&asked.name_prefixes, &asked.id_prefixes, &asked.service_ids, &asked.node_ids];
+    let turn = match narrowing.iter().all(|values| values.is_empty()) {
+        true => Some(context.all_tasks.take().await?),
+        false => None,
+    };
     let request = ListTasksRequest { filters: Some(asked) };
     let found = swarm.list_tasks(request).await?.map(|found| found.tasks);
     list::answer(found, move |tasks| {
+        let _turn = turn;
         let mut shapes = TaskShapes::for_version(version.0);
         list::json(tasks.iter().map(|task| shapes.shape(task)))
     })

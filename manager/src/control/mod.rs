@@ -83,7 +83,7 @@ impl ControlService {
     }
 
     /// Computes an answer on a view that holds every write acknowledged before the call. If it `visits` many objects, that
-    /// happens on a blocking thread and only a few times at once, so that heartbeats, raft messages and writes need not
+    /// happens on a blocking thread and only a few times at once, so that heartbeats and writes need not
     /// wait for lists.
     async fn query<R: Send + 'static>(
         &self,

@@ -35,7 +35,11 @@ pub(super) async fn list(
     request: ListTasksRequest,
 ) -> Result<Response<ListTasksResponse>, Status> {
     let own = request.filters.clone().unwrap_or_default();
-    let visits = control.visits::<Task>(by(&common_filter!(request.filters)?, &own));
+    // No index has the names of tasks.
+    let visits = match own.names.is_empty() && own.name_prefixes.is_empty() {
+        true => control.visits::<Task>(by(&common_filter!(request.filters)?, &own)),
+        false => control.visits::<Task>(By::All),
+    };
     let found = move |tables: &Tables| -> Result<Vec<Task>, ControlError> {
         let filter = common_filter!(request.filters)?;
         for (len, what) in [

@@ -198,6 +198,8 @@ impl Leadership {
         );
         let has_engine = !is_ours(stored.description.as_ref());
         let session = Session::new(node, id, heartbeat.clone(), has_engine);
+        // The last leader had the first one.
+        session.port.heartbeat();
         session.is_unconfirmed.store(true, Ordering::Relaxed);
         liveness.live(node, id, heartbeat);
         self.sessions.open(session.clone());

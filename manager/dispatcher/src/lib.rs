@@ -53,12 +53,15 @@ use arc_swap::ArcSwapOption;
 use skep_proto::ids::NodeId;
 use skep_raft_group::RaftGroup;
 use skep_store::Store;
-use tokio::{sync::Notify, time::timeout};
+use tokio::{
+    sync::{Notify, mpsc},
+    time::timeout,
+};
 use tonic::Status;
 
 pub use self::metrics::DispatcherMetrics;
 pub use self::service::calling_node;
-use self::{leadership::Leadership, timing::LEADER_START_WAIT_MAX};
+use self::{leadership::Leadership, node_writes::NodeWrite, timing::LEADER_START_WAIT_MAX};
 
 /// The dispatcher's configuration.
 #[derive(Clone)]
@@ -140,12 +143,16 @@ impl DispatcherService {
 ///
 /// Their state is not recorded then. The next leader knows within seconds which nodes are up, and two writes per node
 /// at every change of leader would add nothing.
-pub async fn run(dispatcher: DispatcherService) {
+pub fn run(dispatcher: DispatcherService) -> impl Future<Output = ()> {
+    // Not in the future: leaderships must begin in the order of the calls, whichever tasks run them.
     let (leadership, queue) = Leadership::begin(&dispatcher.inner.config);
-    let serving = Serving { dispatcher, leadership };
+    dispatcher.inner.leadership.store(Some(leadership.clone()));
+    dispatcher.inner.began.notify_waiters();
+    run_loops(Serving { dispatcher, leadership }, queue)
+}
+
+async fn run_loops(serving: Serving, queue: mpsc::Receiver<NodeWrite>) {
     let leadership = &*serving.leadership;
-    serving.dispatcher.inner.leadership.store(Some(serving.leadership.clone()));
-    serving.dispatcher.inner.began.notify_waiters();
     tokio::join!(
         node_writes::run(leadership, queue),
         report_writes::run(leadership),

@@ -59,3 +59,12 @@ async fn a_node_without_a_heartbeat_is_asked_to_register_before_it_is_lost() {
     sleep(seconds(2)).await;
     assert_eq!(running.stored("one").0, State::Down);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leadership_that_ends_late_does_not_stop_the_next_one() {
+    let mut running = Running::with(&[("one", State::Ready)]).await;
+    let last = std::mem::replace(&mut running.task, tokio::spawn(run(running.dispatcher.clone())));
+    last.abort();
+    last.await.unwrap_err();
+    resume(&running, "one").await.unwrap();
+}

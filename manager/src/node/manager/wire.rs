@@ -67,7 +67,10 @@ impl Frontend {
         remotes: Arc<Remotes>,
         stop: &CancellationToken,
     ) -> Result<Frontend, NodeError> {
-        let raft_thread = RaftThread::start().await.map_err(|error| NodeError::Ended(format!("cannot start a thread for raft: {error}; raise the limits of threads and open files")))?;
+        let raft_thread = RaftThread::start().await.map_err(|error| {
+            let hint = "raise the limits of threads and open files";
+            NodeError::Ended(format!("cannot start a thread for raft: {error}; {hint}"))
+        })?;
         let raft_runtime = raft_thread.runtime().clone();
         let store_clock = clock.clone();
         let store = Store::new(Arc::new(move || store_clock.now()), StdRng::from_os_rng());

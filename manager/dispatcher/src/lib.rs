@@ -47,7 +47,10 @@ mod storm;
 mod tests;
 mod timing;
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
 
 use arc_swap::ArcSwapOption;
 use skep_proto::ids::NodeId;
@@ -90,13 +93,16 @@ struct Inner {
     leadership: ArcSwapOption<Leadership>,
     /// A leadership began.
     began: Notify,
+    /// Each leadership has its own seed, or it would hand out the session IDs of the last one.
+    next_seed: AtomicU64,
 }
 
 impl DispatcherService {
     /// A dispatcher that is stopped until [`run`] runs.
     pub fn new(config: DispatcherConfig) -> DispatcherService {
         let leadership = ArcSwapOption::empty();
-        DispatcherService { inner: Arc::new(Inner { config, leadership, began: Notify::new() }) }
+        let (began, next_seed) = (Notify::new(), AtomicU64::new(config.seed));
+        DispatcherService { inner: Arc::new(Inner { config, leadership, began, next_seed }) }
     }
 
     /// The metrics.
@@ -145,7 +151,9 @@ impl DispatcherService {
 /// at every change of leader would add nothing.
 pub fn run(dispatcher: DispatcherService) -> impl Future<Output = ()> {
     // Not in the future: leaderships must begin in the order of the calls, whichever tasks run them.
-    let (leadership, queue) = Leadership::begin(&dispatcher.inner.config);
+    let seed = dispatcher.inner.next_seed.fetch_add(1, Ordering::Relaxed);
+    let config = DispatcherConfig { seed, ..dispatcher.inner.config.clone() };
+    let (leadership, queue) = Leadership::begin(&config);
     dispatcher.inner.leadership.store(Some(leadership.clone()));
     dispatcher.inner.began.notify_waiters();
     run_loops(Serving { dispatcher, leadership }, queue)

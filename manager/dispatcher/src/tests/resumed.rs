@@ -68,3 +68,13 @@ async fn a_leadership_that_ends_late_does_not_stop_the_next_one() {
     last.await.unwrap_err();
     resume(&running, "one").await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_manager_that_leads_again_hands_out_other_session_ids() {
+    let running = Running::with(&[("one", State::Ready)]).await;
+    let id = async || running.session("one").await.unwrap().next().await.unwrap().session_id;
+    let first = id().await;
+    running.task.abort();
+    tokio::spawn(run(running.dispatcher.clone()));
+    assert_ne!(id().await, first);
+}

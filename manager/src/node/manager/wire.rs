@@ -1,6 +1,6 @@
 //! Connects the parts of a manager: the remote listener first, and once the raft node runs the services and the loops.
 
-use std::{net::IpAddr, path::PathBuf, sync::Arc};
+use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_agent::Remotes;
@@ -11,7 +11,7 @@ use skep_raft::NodeHandle;
 use skep_raft_group::RaftGroup;
 use skep_relay::{Relay, Term};
 use skep_store::Store;
-use tokio::{runtime::Handle, sync::watch};
+use tokio::{runtime::Handle, sync::watch, task::JoinHandle, time::timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{Manager, ManagerTask, open::RunningRaft};
@@ -31,6 +31,10 @@ use crate::{
         services,
     },
 };
+
+/// How long a manager that ends waits for the last answers of its listener. If the process ended before, a follower could
+/// not tell that the write which it forwarded was refused, and would not take it to the next leader.
+const LAST_ANSWERS_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// The parts of a manager that exist before its raft node. The remote listener is one of them, because the leader dials back
 /// while this manager joins.
@@ -54,6 +58,7 @@ pub struct Frontend {
     gossip_addr: IpAddr,
     /// Closes the listener when it is dropped.
     listening: DropGuard,
+    listener: JoinHandle<()>,
 }
 
 impl Frontend {
@@ -91,7 +96,7 @@ impl Frontend {
         let remote_gateway = Gateway::remote(gateway.clone(), services.clone()).until(stop.clone());
         let relay =
             Relay::new(skep_relay::Gateway::new(remote_gateway), store.clone(), stop.clone());
-        tokio::spawn(remote.serve(relay.clone(), raft_thread, closing));
+        let listener = tokio::spawn(remote.serve(relay.clone(), raft_thread, closing));
         Ok(Frontend {
             security,
             clock,
@@ -107,6 +112,7 @@ impl Frontend {
             leader,
             gossip_addr,
             listening,
+            listener,
             raft_runtime,
         })
     }
@@ -191,11 +197,13 @@ impl Frontend {
             availability,
         };
         let running = run(settings, context, leadership, stop.clone());
-        let listening = self.listening;
+        let (listening, listener) = (self.listening, self.listener);
         let task = tokio::spawn(async move {
-            let _listening = listening;
             let exit = running.await;
             raft_services.stop();
+            drop(listening);
+            // Streams may stay open for longer.
+            let _ = timeout(LAST_ANSWERS_TIME_MAX, listener).await;
             exit
         });
         (manager, ManagerTask { task, stop })

@@ -174,7 +174,7 @@ impl NodeKey {
         }))
     }
 
-    fn signer(&self) -> Result<Box<dyn rustls::sign::Signer>, KeyError> {
+    pub(crate) fn signer(&self) -> Result<Box<dyn rustls::sign::Signer>, KeyError> {
         self.signing
             .choose_scheme(&[
                 SignatureScheme::ECDSA_NISTP256_SHA256,

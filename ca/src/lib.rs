@@ -27,6 +27,7 @@ pub mod files;
 pub mod identity;
 pub mod key;
 pub mod key_file;
+pub mod pairing_proof;
 pub mod pem;
 pub mod provider;
 pub mod renewal;

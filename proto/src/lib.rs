@@ -16,6 +16,7 @@ pub mod lost_nodes;
 pub mod moves;
 pub mod network;
 pub mod network_status;
+pub mod pairing;
 mod redacted;
 pub mod summary;
 

@@ -34,6 +34,7 @@ const SOURCES: &[&str] = &[
     "skep/v1/diagnosis.proto",
     "skep/v1/moves.proto",
     "skep/v1/networks.proto",
+    "skep/v1/pairing.proto",
     "skep/v1/raft_stream.proto",
     "skep/v1/scheduling.proto",
     "skep/v1/sessions.proto",

@@ -56,7 +56,10 @@ Updated at:     2023-11-14T22:14:20Z
     for line in ["ID:             node1", " State:         Ready", " Leader:        Yes"] {
         assert!(node.lines().any(|own| own == line), "{line}: {node}");
     }
-    assert_eq!(daemon.skep(&["version"]), "Client: skep 0.1.0\nServer: skepd 0.1.0\n");
+    assert_eq!(
+        daemon.skep(&["version"]),
+        concat!("Client: skep ", env!("CARGO_PKG_VERSION"), "\nServer: skepd 0.1.0\n")
+    );
     let info = daemon.skep(&["info"]);
     assert!(info.contains("Nodes:       1\nServices:    0\n"), "{info}");
 }

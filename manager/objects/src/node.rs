@@ -1,6 +1,9 @@
 //! Nodes: what runs on them.
 
-use skep_proto::swarmkit::{Node, NodeDescription, NodeRole};
+use skep_proto::{
+    pairing,
+    swarmkit::{Node, NodeDescription, NodeRole},
+};
 
 /// Prefix of the engine version that our own nodes report; they run no engine.
 const OURS: &str = "skep-";
@@ -14,7 +17,12 @@ pub fn is_ours(description: Option<&NodeDescription>) -> bool {
     engine.is_some_and(|engine| engine.engine_version.starts_with(OURS))
 }
 
-/// Whether the node, with this description, can run tasks: our own managers run none.
+/// Whether this is the node of a daemon that is paired with an engine, whose node stands for the machine.
+pub fn is_paired_daemon(node: &Node) -> bool {
+    pairing::label(node, pairing::ENGINE_LABEL).is_some()
+}
+
+/// Whether the node, with this description, can run tasks: our own managers and paired daemons run none.
 pub fn runs_tasks(node: &Node, description: Option<&NodeDescription>) -> bool {
-    node.role() != NodeRole::Manager || !is_ours(description)
+    !(is_ours(description) && (node.role() == NodeRole::Manager || is_paired_daemon(node)))
 }

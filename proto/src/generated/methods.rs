@@ -80,6 +80,7 @@ pub static METHODS: &[Method] = &[
     Method { path: "/skep.v1.Networks/Check", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Networks/Shortages", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Networks/Usage", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
+    Method { path: "/skep.v1.Pairing/Pair", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: true, manager: true } },
     Method { path: "/skep.v1.RaftAdmin/GetRaftStatus", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.RaftAdmin/TransferLeadership", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.RaftStream/Exchange", client_streaming: true, server_streaming: true, access: Access { insecure: false, worker: false, manager: true } },

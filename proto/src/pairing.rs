@@ -1,0 +1,93 @@
+//! Node labels that pair a `skepd` with the Docker Engine of its machine. Managers and clients use the same rules.
+//!
+//! Both programs have a node and a certificate of their own. Only managers can write labels, so a node cannot forge them,
+//! and stock and older managers preserve them.
+
+use std::collections::BTreeMap;
+
+use crate::swarmkit::{Node, NodeRole, NodeSpec};
+
+/// Prefix of the labels that the leader maintains. Clients neither show nor change them.
+pub const PREFIX: &str = "skep.pair.";
+/// On the daemon's node: the ID of the engine's node.
+pub const ENGINE_LABEL: &str = "skep.pair.engine";
+/// On the engine's node: the ID of the daemon's node.
+pub const DAEMON_LABEL: &str = "skep.pair.daemon";
+/// On the engine's node: the path of the daemon's socket for Docker's API.
+pub const SOCKET_LABEL: &str = "skep.pair.socket";
+/// On the engine's node: `manager` while the daemon has that role.
+pub const ROLE_LABEL: &str = "skep.pair.role";
+/// `manager` on every manager, while role constraints are stored as label constraints.
+pub const IS_LABEL: &str = "skep.pair.is";
+/// `worker` on the nodes that have [`IS_LABEL`].
+pub const IS_NOT_LABEL: &str = "skep.pair.is-not";
+
+/// `worker` on a paired manager that counts as a worker in constraints. The leader sets it if pairing would otherwise
+/// exclude a service from the machine; the operator removes it.
+pub const PLACEMENT_ROLE_LABEL: &str = "skep.placement-role";
+
+/// The manager role in labels and constraints.
+pub const MANAGER: &str = "manager";
+/// The worker role in labels and constraints.
+pub const WORKER: &str = "worker";
+
+/// The value of a node's label.
+pub fn label<'a>(node: &'a Node, key: &str) -> Option<&'a str> {
+    node.spec.as_ref()?.annotations.as_ref()?.labels.get(key).map(String::as_str)
+}
+
+/// The labels of a node, for changing them.
+pub fn labels_mut(node: &mut Node) -> &mut BTreeMap<String, String> {
+    &mut node.spec.get_or_insert_default().annotations.get_or_insert_default().labels
+}
+
+/// The labels of a node that the leader maintains.
+pub fn pair_labels(node: &Node) -> impl Iterator<Item = (&String, &String)> {
+    let annotations = node.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
+    annotations.into_iter().flat_map(|a| &a.labels).filter(|(key, _)| key.starts_with(PREFIX))
+}
+
+/// Removes the labels that the leader maintains.
+pub fn remove_pair_labels(spec: &mut NodeSpec) {
+    if let Some(annotations) = &mut spec.annotations {
+        annotations.labels.retain(|key, _| !key.starts_with(PREFIX));
+    }
+}
+
+/// Gives a client's spec exactly the pair labels of the stored node.
+pub fn keep_pair_labels(spec: &mut NodeSpec, stored: &Node) {
+    remove_pair_labels(spec);
+    for (key, value) in pair_labels(stored) {
+        spec.annotations.get_or_insert_default().labels.insert(key.clone(), value.clone());
+    }
+}
+
+/// The ID of the node that this one names as the other half of its pair.
+pub fn partner_id(node: &Node) -> Option<&str> {
+    label(node, DAEMON_LABEL).or_else(|| label(node, ENGINE_LABEL))
+}
+
+/// Whether the two nodes name each other.
+pub fn is_pair(daemon: &Node, engine: &Node) -> bool {
+    label(daemon, ENGINE_LABEL) == Some(&engine.id)
+        && label(engine, DAEMON_LABEL) == Some(&daemon.id)
+}
+
+/// Whether this is the engine's node of a machine whose daemon is a manager.
+pub fn is_managers_engine(node: &Node) -> bool {
+    label(node, ROLE_LABEL) == Some(MANAGER)
+}
+
+/// Whether this is a manager's engine that counts as a worker in constraints.
+pub fn is_placed_as_worker(node: &Node) -> bool {
+    is_managers_engine(node) && label(node, PLACEMENT_ROLE_LABEL) == Some(WORKER)
+}
+
+/// The value of `node.role` in constraints.
+pub fn placement_role(node: &Node) -> NodeRole {
+    if is_managers_engine(node) && !is_placed_as_worker(node) {
+        NodeRole::Manager
+    } else {
+        node.role()
+    }
+}

@@ -38,7 +38,7 @@ redacted! {
     swarmkit::container_spec::PullOptions { ; registry_auth }
     skep::BackupPart { facts; content }
     skep::InitResponse { node_id, cluster_id; worker_join_token, manager_join_token, unlock_key }
-    skep::JoinRequest { remote_addrs, advertise_addr, availability; token }
+    skep::JoinRequest { remote_addrs, advertise_addr, availability, data_path_addr; token }
     skep::UnlockRequest { ; unlock_key }
     skep::GetKeysResponse { ; worker_join_token, manager_join_token, unlock_key }
     skep::RestoreBackupRequest { options; content }

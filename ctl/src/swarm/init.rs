@@ -27,6 +27,9 @@ pub struct Init {
     /// Validity period of node certificates [default: 2160h]
     #[arg(long, help_heading = "Cluster settings", value_name = "DURATION", value_parser = crate::duration::duration)]
     cert_expiry: Option<Duration>,
+    /// Address or interface of the Docker Engine for overlay traffic [default: the advertised address]
+    #[arg(long, help_heading = "Networks", value_name = "ADDR")]
+    data_path_addr: Option<String>,
     /// UDP port of VXLAN traffic between nodes [default: 4789]
     #[arg(long, help_heading = "Networks", value_name = "PORT")]
     data_path_port: Option<u32>,
@@ -58,6 +61,7 @@ impl Init {
             advertise_addr: self.advertise_addr.unwrap_or_default(),
             force_new_cluster: self.force_new_cluster,
             autolock: self.autolock,
+            data_path_addr: self.data_path_addr.unwrap_or_default(),
             availability: self.availability.map(|a| a.word().to_owned()).unwrap_or_default(),
             default_address_pool: self.default_addr_pool,
             subnet_size: self.default_addr_pool_mask_length.unwrap_or_default(),

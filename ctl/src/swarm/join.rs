@@ -23,6 +23,9 @@ pub struct Join {
     /// Availability of this node [default: that of the daemon]
     #[arg(long, ignore_case = true)]
     availability: Option<Availability>,
+    /// Address or interface of the Docker Engine for overlay traffic [default: the advertised address]
+    #[arg(long, value_name = "ADDR")]
+    data_path_addr: Option<String>,
     /// Addresses of managers, tried in order
     #[arg(required = true, value_name = "HOST[:PORT]")]
     remote: Vec<String>,
@@ -41,6 +44,7 @@ impl Join {
             remote_addrs: self.remote,
             token,
             advertise_addr: self.advertise_addr.unwrap_or_default(),
+            data_path_addr: self.data_path_addr.unwrap_or_default(),
             availability: self.availability.map(|a| a.word().to_owned()).unwrap_or_default(),
         };
         let limit = connection.timeout().max(JOIN_LIMIT_MIN);

@@ -7,8 +7,8 @@
 mod body;
 mod configs;
 mod distribution;
-mod engine;
-mod error;
+pub mod engine;
+pub mod error;
 mod events;
 mod find;
 mod headers;

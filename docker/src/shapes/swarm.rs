@@ -358,6 +358,7 @@ impl From<&InitRequest<'_>> for skep::InitRequest {
             force_new_cluster: request.force_new_cluster,
             autolock: request.auto_lock_managers || spec.encryption_config.auto_lock_managers,
             availability: request.availability.to_string(),
+            data_path_addr: request.data_path_addr.to_string(),
             default_address_pool: request.default_addr_pool.to_vec(),
             subnet_size: if request.subnet_size == CLIENTS_SUBNET_SIZE {
                 0
@@ -380,6 +381,7 @@ impl From<JoinRequest<'_>> for skep::JoinRequest {
             token: request.join_token.into(),
             advertise_addr: request.advertise_addr.into(),
             availability: request.availability.into(),
+            data_path_addr: request.data_path_addr.into(),
         }
     }
 }

@@ -81,6 +81,9 @@ pub struct InitRequest {
     /// UDP port of the traffic between nodes in networks that span them; 0: 4789.
     #[prost(uint32, tag = "11")]
     pub data_path_port: u32,
+    /// Address or interface of the paired engine for the traffic of overlay networks; empty: the advertised address.
+    #[prost(string, tag = "12")]
+    pub data_path_addr: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -109,6 +112,9 @@ pub struct JoinRequest {
     pub advertise_addr: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub availability: ::prost::alloc::string::String,
+    /// As in InitRequest.
+    #[prost(string, tag = "5")]
+    pub data_path_addr: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinResponse {

@@ -18,6 +18,7 @@ pub mod network;
 pub mod network_status;
 pub mod pairing;
 mod redacted;
+pub mod role_constraint;
 pub mod summary;
 
 pub use deprecated::*;

@@ -1,23 +1,23 @@
 //! The configuration of a daemon.
 
 use std::{
-    net::{IpAddr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::PathBuf,
 };
 
 use skep_proto::swarmkit::node_spec;
 
-use crate::options::DaemonOptions;
+use crate::options::{DaemonOptions, MANAGER_PORT};
 
 /// The settings of one daemon.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Folder for certificate, keys and raft state.
     pub state_dir: PathBuf,
-    /// Address of the remote listener; port 0 lets the system choose (for tests).
-    pub listen: SocketAddr,
-    /// The advertised `host:port`; by default derived from `listen`.
-    pub advertise: Option<String>,
+    /// Address of the remote listener; port 0 lets the system choose (for tests). `None`: the node chooses the port.
+    pub listen: Option<SocketAddr>,
+    /// The advertised address; by default derived from `listen`.
+    pub advertise: Option<Address>,
     /// Path of the control socket.
     pub control: PathBuf,
     /// Address of the metrics endpoint, if it is enabled.
@@ -54,10 +54,9 @@ impl Config {
         }
         let advertise = match &options.advertise {
             // A node that joined with 0.0.0.0 goes on: the leader has replaced that address.
-            Some(addr) => Some(
-                resolved(addr, options.listen.port())
-                    .map_err(|error| format!("--advertise {addr:?}: {error}"))?,
-            ),
+            Some(addr) => {
+                Some(resolved(addr).map_err(|error| format!("--advertise {addr:?}: {error}"))?)
+            }
             None => None,
         };
         Ok(Config {
@@ -72,16 +71,40 @@ impl Config {
             force_new_cluster: options.force_new_cluster,
         })
     }
+
+    /// The listen address, unless the node chooses another port.
+    pub fn listen_or_default(&self) -> SocketAddr {
+        self.listen.unwrap_or((Ipv4Addr::UNSPECIFIED, MANAGER_PORT).into())
+    }
+
+    /// The configured `host:port` for other nodes, as far as it is known before the node listens.
+    pub fn configured_advertise(&self) -> Option<String> {
+        Some(self.advertise.as_ref()?.with_default_port(self.listen_or_default().port()))
+    }
 }
 
-/// Default port of managers.
-const MANAGER_PORT: u16 = 2377;
+/// A host with an optional port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Address {
+    /// A name or an IP address, without brackets.
+    pub host: String,
+    /// The port, if one was given.
+    pub port: Option<u16>,
+}
+
+impl Address {
+    /// Formats it as `host:port`.
+    pub fn with_default_port(&self, port: u16) -> String {
+        let (host, port) = (&self.host, self.port.unwrap_or(port));
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
+}
 
 /// Parses an advertised address that other nodes can use: `HOST`, `HOST:PORT`, or the name of a network interface as the
-/// host. `port` is the listen port.
-pub fn advertised(text: &str, port: u16) -> Result<String, String> {
-    let addr = resolved(text, port)?;
-    let (host, _) = host_and_port(&addr, port)?;
+/// host.
+pub fn advertised(text: &str) -> Result<Address, String> {
+    let addr = resolved(text)?;
+    let host = &addr.host;
     let is_address = match host.parse::<IpAddr>() {
         Ok(addr) => !addr.is_unspecified(),
         // What has no letter is a mistyped address, and no host name.
@@ -96,19 +119,18 @@ pub fn advertised(text: &str, port: u16) -> Result<String, String> {
     }
 }
 
-fn resolved(text: &str, port: u16) -> Result<String, String> {
-    let port = if port == 0 { MANAGER_PORT } else { port };
-    let (host, port) = host_and_port(text, port)?;
+fn resolved(text: &str) -> Result<Address, String> {
+    let Address { host, port } = host_and_port(text)?;
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
     let addrs: Vec<IpAddr> =
         interfaces.iter().filter(|i| i.name == host).map(if_addrs::Interface::ip).collect();
     let host = if addrs.is_empty() { host } else { address_of(&host, &addrs)?.to_string() };
-    Ok(joined(&host, port))
+    Ok(Address { host, port })
 }
 
 /// The address of a manager to join, from `HOST` or `HOST:PORT`.
 pub fn manager_addr(text: &str) -> Result<String, String> {
-    host_and_port(text, MANAGER_PORT).map(|(host, port)| joined(&host, port))
+    host_and_port(text).map(|addr| addr.with_default_port(MANAGER_PORT))
 }
 
 /// The one address of an interface that others can use: of IPv4 if it has one, else of IPv6.
@@ -128,22 +150,18 @@ fn address_of(interface: &str, addrs: &[IpAddr]) -> Result<IpAddr, String> {
     }
 }
 
-fn joined(host: &str, port: u16) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-}
-
 /// Host and port of a text that need not have a port; IPv6 needs brackets only with one.
-fn host_and_port(text: &str, port: u16) -> Result<(String, u16), String> {
+pub fn host_and_port(text: &str) -> Result<Address, String> {
     let expected =
         "expected an address as HOST or HOST:PORT, for example 192.0.2.1 or [2001:db8::1]:2377";
     let text = text.trim();
     let (host, port) = match text.parse::<Ipv6Addr>() {
-        Ok(_) => (text, port),
+        Ok(_) => (text, None),
         Err(_) => match text.rsplit_once(':') {
             // The colon belongs to the address.
-            Some(_) if text.ends_with(']') => (text, port),
-            Some((host, port)) => (host, port.parse().map_err(|_| expected)?),
-            None => (text, port),
+            Some(_) if text.ends_with(']') => (text, None),
+            Some((host, port)) => (host, Some(port.parse().map_err(|_| expected)?)),
+            None => (text, None),
         },
     };
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
@@ -153,8 +171,8 @@ fn host_and_port(text: &str, port: u16) -> Result<(String, u16), String> {
     };
     // Outside of brackets only a whole text may be an IPv6 address.
     let is_ambiguous = bare.is_none() && host.contains(':') && host != text;
-    if is_host && !is_ambiguous && port != 0 {
-        Ok((bare.unwrap_or(host).to_owned(), port))
+    if is_host && !is_ambiguous && port != Some(0) {
+        Ok(Address { host: bare.unwrap_or(host).to_owned(), port })
     } else {
         Err(expected.into())
     }
@@ -198,6 +216,7 @@ mod tests {
 
     #[test]
     fn an_interface_stands_for_its_address() {
+        let advertised = |text, port| advertised(text).map(|addr| addr.with_default_port(port));
         assert_eq!(advertised("lo:99", 7), Ok("127.0.0.1:99".into()));
         assert_eq!(advertised("lo", 7), Ok("127.0.0.1:7".into()));
         assert_eq!(advertised("192.0.2.1", 7), Ok("192.0.2.1:7".into()));

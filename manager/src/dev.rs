@@ -130,7 +130,7 @@ async fn member(
     let dir = folder.join(name);
     let config = Config {
         state_dir: dir.join("state"),
-        listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
+        listen: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),
         advertise: None,
         control: dir.join("control.sock"),
         metrics: None,

@@ -11,7 +11,7 @@ use skep_input::trimmed;
 use crate::backup::options::BackupOptions;
 
 /// The port that SwarmKit's managers listen on.
-pub const DEFAULT_LISTEN: &str = "0.0.0.0:2377";
+pub const MANAGER_PORT: u16 = 2377;
 /// Default state folder.
 pub const DEFAULT_STATE_DIR: &str = "/var/lib/skep";
 /// Where operators reach a daemon.
@@ -50,9 +50,10 @@ pub struct DaemonOptions {
     /// Folder for the node's certificate, keys and raft state.
     #[arg(long, env = "SKEP_STATE_DIR", value_name = "DIR", default_value = DEFAULT_STATE_DIR)]
     pub state_dir: PathBuf,
-    /// Listen address for other nodes.
-    #[arg(long, env = "SKEP_LISTEN", value_name = "ADDR", default_value = DEFAULT_LISTEN, value_parser = listen)]
-    pub listen: SocketAddr,
+    /// Listen address for other nodes [default: 0.0.0.0 and the port that this node had before, else 2377; 2378 if
+    /// 2377 is in use when it joins].
+    #[arg(long, env = "SKEP_LISTEN", value_name = "ADDR", value_parser = listen)]
+    pub listen: Option<SocketAddr>,
     /// host:port that other nodes reach this one by [default: the listen address, or the address of the interface
     /// that leads to the manager being joined].
     #[arg(long, env = "SKEP_ADVERTISE", value_name = "ADDR")]
@@ -214,13 +215,10 @@ pub struct DevOptions {
     pub log_level: String,
 }
 
-/// The port that nodes are reached by, where only a host is named.
-const LISTEN_PORT: u16 = 2377;
-
 /// An address to listen on for other nodes; the port may be left out.
 fn listen(text: &str) -> Result<SocketAddr, String> {
     match text.trim().parse::<IpAddr>() {
-        Ok(ip) => Ok(SocketAddr::new(ip, LISTEN_PORT)),
+        Ok(ip) => Ok(SocketAddr::new(ip, MANAGER_PORT)),
         Err(_) => socket_addr(text),
     }
 }

@@ -76,7 +76,7 @@ async fn every_served_metric_is_documented() {
     let folder = tempfile::tempdir().unwrap();
     let config = Config {
         state_dir: folder.path().join("state"),
-        listen: "127.0.0.1:0".parse().unwrap(),
+        listen: Some("127.0.0.1:0".parse().unwrap()),
         advertise: None,
         control: folder.path().join("control.sock"),
         metrics: None,

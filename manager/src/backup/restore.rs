@@ -44,7 +44,7 @@ impl Restore for RestoreService {
         else {
             return Err(Status::invalid_argument("the first message has no facts of a backup"));
         };
-        let advertise = daemon::advertise(&advertise_addr, self.daemon.config())?;
+        let advertise = daemon::advertise(&advertise_addr)?;
         let availability = daemon::availability(&availability)?;
         let wrong_length =
             || Status::invalid_argument("the content has another length than its facts say");

@@ -12,7 +12,7 @@ use skep_proto::swarmkit::node_spec;
 use super::State;
 use crate::{
     backup::schedule::ScheduleStatus,
-    config::Config,
+    config::{Address, Config},
     node::{
         FolderLock, JoinPlan, NewClusterOptions, Node, NodeError, NodeExit, NodeFiles, NodeTask,
         RestorePlan, StartMode, is_specific,
@@ -73,7 +73,7 @@ pub enum DaemonError {
 #[derive(Clone, Debug, Default)]
 pub struct InitOptions {
     /// Overrides the configured advertise address.
-    pub advertise: Option<String>,
+    pub advertise: Option<Address>,
     /// Drop all other managers from the cluster.
     pub force_new_cluster: bool,
     /// Overrides the configured availability.
@@ -90,7 +90,7 @@ pub struct JoinOptions {
     /// The join token.
     pub token: String,
     /// Overrides the configured advertise address.
-    pub advertise: Option<String>,
+    pub advertise: Option<Address>,
     /// Overrides the configured availability.
     pub availability: Option<node_spec::Availability>,
 }
@@ -98,7 +98,7 @@ pub struct JoinOptions {
 /// How to restore a cluster from a backup.
 pub struct RestoreRequest {
     /// Overrides the configured advertise address.
-    pub advertise: Option<String>,
+    pub advertise: Option<Address>,
     /// Overrides the configured availability.
     pub availability: Option<node_spec::Availability>,
     /// The backup.
@@ -370,7 +370,7 @@ impl Actor {
 
     fn with_overrides(
         &self,
-        advertise: Option<String>,
+        advertise: Option<Address>,
         availability: Option<node_spec::Availability>,
     ) -> Config {
         let mut config = (*self.config).clone();
@@ -382,11 +382,11 @@ impl Actor {
     /// The configuration of a manager that has no leader to correct its address.
     fn of_only_manager(
         &self,
-        advertise: Option<String>,
+        advertise: Option<Address>,
         availability: Option<node_spec::Availability>,
     ) -> Result<Config, DaemonError> {
         let config = self.with_overrides(advertise, availability);
-        match config.advertise.as_deref().filter(|addr| !is_specific(addr)) {
+        match config.configured_advertise().filter(|addr| !is_specific(addr)) {
             None => Ok(config),
             Some(addr) => Err(DaemonError::InvalidArgument(format!(
                 "no other node can reach the advertised address {addr}: give an address of this machine"

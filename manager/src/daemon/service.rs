@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status};
 
 use super::{Daemon, DaemonError, InitOptions, JoinOptions, State};
 use crate::{
-    config::{Config, advertised, manager_addr},
+    config::{Address, advertised, manager_addr},
     node::NewClusterOptions,
 };
 
@@ -67,11 +67,11 @@ pub fn availability(text: &str) -> Result<Option<node_spec::Availability>, Statu
 }
 
 /// Reads the advertised address in a request; empty: none.
-pub fn advertise(text: &str, config: &Config) -> Result<Option<String>, Status> {
+pub fn advertise(text: &str) -> Result<Option<Address>, Status> {
     if text.is_empty() {
         return Ok(None);
     }
-    let addr = advertised(text, config.listen.port());
+    let addr = advertised(text);
     addr.map(Some).map_err(|error| Status::invalid_argument(format!("{error}: {text:?}")))
 }
 
@@ -94,8 +94,8 @@ impl daemon_server::Daemon for DaemonService {
         let mut response = GetStatusResponse {
             version: env!("CARGO_PKG_VERSION").into(),
             hostname: config.hostname.clone(),
-            listen_addr: config.listen.to_string(),
-            advertise_addr: config.advertise.clone().unwrap_or_default(),
+            listen_addr: config.listen_or_default().to_string(),
+            advertise_addr: config.configured_advertise().unwrap_or_default(),
             ..Default::default()
         };
         let state = match self.daemon.state() {
@@ -137,7 +137,7 @@ impl daemon_server::Daemon for DaemonService {
             },
         };
         let options = InitOptions {
-            advertise: advertise(&request.advertise_addr, self.daemon.config())?,
+            advertise: advertise(&request.advertise_addr)?,
             force_new_cluster: request.force_new_cluster,
             availability: availability(&request.availability)?,
             cluster,
@@ -169,7 +169,7 @@ impl daemon_server::Daemon for DaemonService {
         let options = JoinOptions {
             remotes,
             token: request.token,
-            advertise: advertise(&request.advertise_addr, self.daemon.config())?,
+            advertise: advertise(&request.advertise_addr)?,
             availability: availability(&request.availability)?,
         };
         let node = self.daemon.join(options).await?;

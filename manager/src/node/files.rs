@@ -4,6 +4,7 @@
 //! <state>/format          version of this layout; an unknown one is refused
 //! <state>/lock            held while a daemon uses the folder
 //! <state>/state.json      the managers that the node knows
+//! <state>/port            the port that the manager last listened on (see port)
 //! <state>/joining         there while a manager asks for admission and has no log yet
 //! <state>/certificates/   root, certificate, key (see skep-ca)
 //! <state>/restoring/      there while a swarm is restored from a backup (see restore)
@@ -99,6 +100,32 @@ impl NodeFiles {
         self.state.join("state.json")
     }
 
+    /// The port that the manager last listened on; `None` if the file is missing or damaged.
+    pub fn read_port(&self) -> Option<u16> {
+        read_small(&self.port()).ok()?.trim().parse().ok().filter(|port| *port != 0)
+    }
+
+    /// Saves the port that the manager listens on.
+    pub fn write_port(&self, port: u16) -> Result<(), NodeError> {
+        let path = self.port();
+        let write = || {
+            let mut file = OpenOptions::new()
+                .create(true)
+                .truncate(true)
+                .write(true)
+                .mode(0o600)
+                .open(&path)?;
+            file.write_all(format!("{port}\n").as_bytes())?;
+            file.sync_all()?;
+            File::open(&self.state)?.sync_all()
+        };
+        write().map_err(|error| failed(&path, format!("cannot be written: {error}")))
+    }
+
+    fn port(&self) -> PathBuf {
+        self.state.join("port")
+    }
+
     /// Creates the folder, checks its format and locks it. Held as long as the daemon runs.
     pub fn claim(&self) -> Result<FolderLock, NodeError> {
         self.check_not_swarmkit()?;
@@ -190,6 +217,7 @@ impl NodeFiles {
         self.discard_unfinished_restore()?;
         self.delete_raft()?;
         self.end_join()?;
+        remove(&self.port(), fs::remove_file(self.port()))?;
         // The certificate goes last, because it marks the node as existing.
         let certificates = self.state.join("certificates");
         remove(&self.remotes(), fs::remove_file(self.remotes()))?;

@@ -10,7 +10,7 @@ mod join;
 mod open;
 mod wire;
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
 use skep_agent::Remotes;
@@ -101,6 +101,7 @@ const LEAVE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A running manager.
 pub struct Manager {
+    listen_addr: SocketAddr,
     raft: NodeHandle,
     store: Store,
     control: Arc<ControlService>,
@@ -219,6 +220,11 @@ impl Manager {
             }
             reason = self.raft.stopped() => Err(NodeError::Ended(chain(&reason))),
         }
+    }
+
+    /// Where it listens for other nodes.
+    pub fn listen_addr(&self) -> SocketAddr {
+        self.listen_addr
     }
 
     /// The service for the control socket.

@@ -17,6 +17,7 @@ mod living_managers;
 mod lock;
 pub mod machine;
 mod manager;
+mod port;
 mod raft_admin;
 mod raft_group_handle;
 mod raft_thread;
@@ -288,6 +289,7 @@ impl Node {
         match self.manager() {
             Some(manager) => {
                 status.is_leader = manager.leads();
+                status.listen_addr = manager.listen_addr().to_string();
                 status.advertise_addr = self.advertised_addr();
                 let members = manager.raft().status().members.clone();
                 let peer = |member: &skep_raft::Member| ManagerPeer {

@@ -9,7 +9,10 @@ use std::{
     task::{Context, Poll},
 };
 
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, join_all},
+};
 use http::{Request, Response};
 use skep_api::{Health, Leader, LeaderRoute, RemoteListener};
 use skep_ca::SecurityConfig;
@@ -19,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, body::Body, server::NamedService as _, service::Routes};
 use tower::{Service, ServiceExt as _};
 
-use super::{NodeError, identity::RaftLeader, raft_thread::RaftThread};
+use super::{identity::RaftLeader, raft_thread::RaftThread};
 
 /// Services that are not there from the start.
 #[derive(Clone)]
@@ -98,26 +101,34 @@ impl LeaderRoute for DeferredLeader {
 /// A remote listener that is bound, and served from [`serve`](Self::serve) on.
 pub struct Remote {
     listener: RemoteListener,
+    /// Listens on the previous port after a change.
+    previous: Option<RemoteListener>,
     /// Where it listens.
     pub addr: SocketAddr,
 }
 
 impl Remote {
     /// Binds. Port 0 lets the system choose.
-    pub async fn bind(addr: SocketAddr, security: &SecurityConfig) -> Result<Remote, NodeError> {
-        let bound = async {
-            let listener = RemoteListener::bind(addr, Arc::new(security.clone())).await?;
-            let addr = listener.local_addr()?;
-            Ok(Remote { listener, addr })
-        };
-        bound.await.map_err(|error: io::Error| NodeError::Listen {
-            addr: addr.to_string(),
-            reason: format!("{error}; choose another --listen address, or stop what uses this one"),
-        })
+    pub async fn bind(addr: SocketAddr, security: &SecurityConfig) -> io::Result<Remote> {
+        let listener = RemoteListener::bind(addr, Arc::new(security.clone())).await?;
+        let addr = listener.local_addr()?;
+        Ok(Remote { listener, previous: None, addr })
+    }
+
+    /// Also listens on the port that other nodes still know.
+    pub async fn bind_previous(&mut self, port: u16, security: &SecurityConfig) -> io::Result<()> {
+        let addr = SocketAddr::new(self.addr.ip(), port);
+        self.previous = Some(Remote::bind(addr, security).await?.listener);
+        Ok(())
     }
 
     /// Serves until `closing`, and ends raft's thread when its connections are closed.
     pub async fn serve(self, relay: Relay, raft: RaftThread, closing: CancellationToken) {
-        self.listener.with_raft_runtime(raft.runtime().clone()).serve(relay, closing).await;
+        let mut serving = Vec::new();
+        for listener in std::iter::once(self.listener).chain(self.previous) {
+            let listener = listener.with_raft_runtime(raft.runtime().clone());
+            serving.push(listener.serve(relay.clone(), closing.clone()));
+        }
+        join_all(serving).await;
     }
 }

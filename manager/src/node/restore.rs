@@ -94,7 +94,9 @@ pub async fn write_state(
         raft_id: new_raft_id(&members),
         node_id: identity.node_id.to_string(),
         // The manager corrects it when it listens.
-        addr: config.advertise.clone().unwrap_or_else(|| config.listen.to_string()),
+        addr: config
+            .configured_advertise()
+            .unwrap_or_else(|| config.listen_or_default().to_string()),
     };
     let folder = files.new_restoring()?;
     let certificates = folder.certificates();

@@ -29,13 +29,17 @@ use tracing::{info, warn};
 use super::{
     JoinPlan, NewClusterOptions, Node, NodeError, NodeExit, NodeFiles, StartMode,
     error::chain,
+    is_specific,
     leader_control::leader_control,
     manager::ManagerStart,
-    remote::Remote,
+    port::PortBinder,
     restore::{RestorePlan, write_state},
     supervise::{self, FirstManager, Parts},
 };
-use crate::{config::Config, leader::defaults::ClusterSeed};
+use crate::{
+    config::{Address, Config, host_and_port},
+    leader::defaults::ClusterSeed,
+};
 
 /// How long a first certificate may take: the CA signs within moments, an external one may be slow.
 const ENROLL_TIME_MAX: Duration = Duration::from_secs(60);
@@ -129,8 +133,8 @@ impl NodeStarter<'_> {
             self.clock.clone(),
         )
         .map_err(|error| identity_error(&error))?;
-        let remote = Remote::bind(self.config.listen, &security).await?;
-        let advertise = self.advertise(advertise_ip, remote.addr.port());
+        let remote = self.port_binder(&security).for_init().await?;
+        let advertise = self.advertise(advertise_ip, remote.addr);
         let kek = Kek { key: unlock_key, version: 0 };
         let key_file = self.write(&root, credentials, kek).await?;
         info!(cluster = %identity.cluster_id, node = %identity.node_id, "initializing a new cluster");
@@ -197,14 +201,14 @@ impl NodeStarter<'_> {
         let is_manager = security.identity().role == Role::Manager;
         let (first, advertise) = if is_manager {
             let ip = self.advertise_ip(remotes.first().map(String::as_str)).await?;
-            let remote = Remote::bind(self.config.listen, &security).await?;
-            let advertise = self.advertise(ip, remote.addr.port());
+            let remote = self.port_binder(&security).for_join().await?;
+            let advertise = self.advertise(ip, remote.addr);
             (
                 Some(FirstManager { start: ManagerStart::Join(remotes), remote: Some(remote) }),
                 advertise,
             )
         } else {
-            (None, self.config.advertise.clone().unwrap_or_default())
+            (None, String::new())
         };
         let key_file = self.write(&root, enrolled.credentials, enrolled.kek).await?;
         // If the daemon is stopped while it joins, its next start needs the managers.
@@ -267,8 +271,18 @@ impl NodeStarter<'_> {
         let (first, advertise) = if identity.role == Role::Manager {
             let towards = known.first().map(|known| known.addr.clone());
             let ip = self.advertise_ip(towards.as_deref()).await?;
-            let remote = Remote::bind(self.config.listen, &security).await?;
-            let advertise = self.advertise(ip, remote.addr.port());
+            let own = known.iter().find(|known| known.node_id == identity.node_id.as_str());
+            let own = own.and_then(|own| host_and_port(&own.addr).ok());
+            let (remote, has_changed) =
+                self.port_binder(&security).for_restart(own.as_ref()).await?;
+            let advertise = self.advertise(ip, remote.addr);
+            let advertise = match own {
+                // Only an address with a specific host is announced to the group.
+                Some(own) if has_changed && !is_specific(&advertise) => {
+                    Address { port: None, ..own }.with_default_port(remote.addr.port())
+                }
+                _ => advertise,
+            };
             let start = if force_new_cluster {
                 ManagerStart::ForceNewCluster
             } else {
@@ -278,7 +292,7 @@ impl NodeStarter<'_> {
         } else if force_new_cluster {
             return Err(NodeError::NotManager);
         } else {
-            (None, self.config.advertise.clone().unwrap_or_default())
+            (None, String::new())
         };
         self.run(security, key_file, known, advertise, first).await
     }
@@ -347,7 +361,7 @@ impl NodeStarter<'_> {
 
     /// The advertised host; `None` if it is configured.
     async fn advertise_ip(&self, towards: Option<&str>) -> Result<Option<String>, NodeError> {
-        let listen = self.config.listen.ip();
+        let listen = self.config.listen_or_default().ip();
         if self.config.advertise.is_some() {
             return Ok(None);
         }
@@ -377,11 +391,16 @@ impl NodeStarter<'_> {
         }
     }
 
-    fn advertise(&self, ip: Option<String>, port: u16) -> String {
+    fn port_binder<'a>(&'a self, security: &'a SecurityConfig) -> PortBinder<'a> {
+        PortBinder { config: self.config, files: &self.files, security }
+    }
+
+    fn advertise(&self, ip: Option<String>, listen: SocketAddr) -> String {
+        let port = listen.port();
         match (&self.config.advertise, ip) {
-            (Some(advertise), _) => advertise.clone(),
+            (Some(advertise), _) => advertise.with_default_port(port),
             (None, Some(ip)) => format!("{ip}:{port}"),
-            (None, None) => self.config.listen.to_string(),
+            (None, None) => listen.to_string(),
         }
     }
 }

@@ -27,6 +27,7 @@ use super::{
     archive,
     lock::keyring,
     manager::{ManagerConfig, ManagerExit, ManagerStart, ManagerTask},
+    port::PortBinder,
     remote::Remote,
 };
 use crate::config::Config;
@@ -58,7 +59,7 @@ pub struct Parts {
     pub key_file: KeyFile,
     /// The known managers.
     pub remotes: Arc<Remotes>,
-    /// `host:port` for the others.
+    /// `host:port` for the others; empty if the node started as a worker.
     pub advertise: String,
 }
 
@@ -348,9 +349,11 @@ impl Supervisor {
         remote: Option<Remote>,
     ) -> Result<ManagerTask, NodeError> {
         let Parts { config, files, clock, security, key_file, remotes, advertise } = &self.parts;
+        let binder = PortBinder { config, files, security };
         let remote = match remote {
             Some(remote) => remote,
-            None => Remote::bind(config.listen, security).await?,
+            None if advertise.is_empty() && !files.has_raft_log()? => binder.for_join().await?,
+            None => binder.for_restart(None).await?.0,
         };
         // This node cannot answer: it does not lead.
         let own = security.identity().node_id;
@@ -373,7 +376,7 @@ impl Supervisor {
         };
         let advertise = match (advertise.is_empty(), &config.advertise) {
             (false, _) => advertise.clone(),
-            (true, Some(advertise)) => advertise.clone(),
+            (true, Some(advertise)) => advertise.with_default_port(remote.addr.port()),
             (true, None) => remote.addr.to_string(),
         };
         let founder = matches!(start, ManagerStart::Found(_));

@@ -64,7 +64,7 @@ impl Member {
     pub async fn restart(&mut self, clock: &Clock) {
         let config = Config {
             state_dir: self.dir.path().join("state"),
-            listen: self.addr,
+            listen: Some(self.addr),
             advertise: None,
             control: self.control_socket(),
             metrics: None,

@@ -11,6 +11,7 @@ mod full_disk;
 mod in_process;
 mod joins;
 mod learners;
+mod listen_port;
 mod lock;
 mod metrics;
 mod open_files;

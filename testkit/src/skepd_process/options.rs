@@ -25,6 +25,8 @@ pub struct SkepdOptions {
     pub host: Option<NetworkHost>,
     /// Delay of data between this daemon and others that connect to it, in each direction. Only on loopback.
     pub delay: Option<RangeInclusive<Duration>>,
+    /// Pass neither `--listen` nor `--advertise`. Only in a namespace.
+    pub default_addresses: bool,
     /// Additional arguments, such as `--availability drain`.
     pub arguments: Vec<OsString>,
     /// Additional environment variables.
@@ -50,6 +52,7 @@ impl SkepdOptions {
             hostname: hostname.into(),
             host: None,
             delay: None,
+            default_addresses: false,
             arguments: Vec::new(),
             environment: Vec::new(),
             file_bytes_max: None,
@@ -86,12 +89,14 @@ impl SkepdOptions {
                 command
             }
         };
+        if !self.default_addresses {
+            command.args(["--listen", &listen.to_string(), "--advertise", &advertise.to_string()]);
+        }
         command
             .arg("--state-dir")
             .arg(dir.join(STATE))
             .arg("--control")
             .arg(super::control_socket(dir))
-            .args(["--listen", &listen.to_string(), "--advertise", &advertise.to_string()])
             .args(["--hostname", &self.hostname])
             .args(&self.arguments)
             .envs(self.environment.iter().map(|(name, value)| (name, value)));

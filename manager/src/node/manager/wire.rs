@@ -1,6 +1,6 @@
 //! Connects the parts of a manager: the remote listener first, and once the raft node runs the services and the loops.
 
-use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_agent::Remotes;
@@ -55,7 +55,7 @@ pub struct Frontend {
     relay: Relay,
     services: DeferredServices,
     leader: DeferredLeader,
-    gossip_addr: IpAddr,
+    listen_addr: SocketAddr,
     /// Closes the listener when it is dropped.
     listening: DropGuard,
     listener: JoinHandle<()>,
@@ -92,7 +92,7 @@ impl Frontend {
         // Closed only after leadership is handed over, which needs messages of the other managers.
         let closing = CancellationToken::new();
         let listening = closing.clone().drop_guard();
-        let gossip_addr = remote.addr.ip();
+        let listen_addr = remote.addr;
         let remote_gateway = Gateway::remote(gateway.clone(), services.clone()).until(stop.clone());
         let relay =
             Relay::new(skep_relay::Gateway::new(remote_gateway), store.clone(), stop.clone());
@@ -110,7 +110,7 @@ impl Frontend {
             relay,
             services,
             leader,
-            gossip_addr,
+            listen_addr,
             listening,
             listener,
             raft_runtime,
@@ -137,7 +137,7 @@ impl Frontend {
         let gossip = gossip::run(
             store.clone(),
             Arc::clone(&group),
-            self.gossip_addr,
+            self.listen_addr.ip(),
             Arc::clone(&gossip_port),
         );
         tokio::spawn(stop.clone().run_until_cancelled_owned(gossip));
@@ -168,6 +168,7 @@ impl Frontend {
         let own_calls = skep_relay::Gateway::new(local.clone());
         tokio::spawn(run_relay(self.relay, raft.clone(), context.group.clone(), own_calls));
         let manager = Arc::new(Manager {
+            listen_addr: self.listen_addr,
             raft: raft.clone(),
             store: store.clone(),
             control: Arc::new(services::control(&context)),

@@ -1,0 +1,124 @@
+//! Chooses the port that a manager listens on.
+//!
+//! Other nodes remember a manager's port, so it only changes when `--listen` says so.
+
+use std::{io, net::SocketAddr};
+
+use skep_ca::SecurityConfig;
+use tokio::net::UdpSocket;
+use tracing::{info, warn};
+
+use super::{NodeError, NodeFiles, remote::Remote};
+use crate::{
+    config::{Address, Config},
+    options::MANAGER_PORT,
+};
+
+/// The port of a manager that joins while the Docker Engine of its machine is still a manager.
+const FALLBACK_PORT: u16 = 2378;
+
+/// Binds the listener of a manager, and saves its port.
+pub struct PortBinder<'a> {
+    pub config: &'a Config,
+    pub files: &'a NodeFiles,
+    pub security: &'a SecurityConfig,
+}
+
+impl PortBinder<'_> {
+    /// For the first manager of a new swarm.
+    pub async fn for_init(&self) -> Result<Remote, NodeError> {
+        self.bind(MANAGER_PORT, None).await
+    }
+
+    /// For a manager that joins the raft group, and tells the others its address.
+    pub async fn for_join(&self) -> Result<Remote, NodeError> {
+        let advertised = self.config.advertise.as_ref().and_then(|addr| addr.port);
+        // Any other advertised port would lead to the program that has the default port.
+        let may_fall_back = advertised.is_none_or(|port| port == FALLBACK_PORT);
+        let port = self.files.read_port().unwrap_or(MANAGER_PORT);
+        self.bind(port, may_fall_back.then_some(FALLBACK_PORT)).await
+    }
+
+    /// For a member of the raft group, which the others reach at `known`. Also returns whether the port has changed.
+    pub async fn for_restart(&self, known: Option<&Address>) -> Result<(Remote, bool), NodeError> {
+        let previous = match (self.files.read_port(), known) {
+            (None, Some(known)) => listen_port_of(known).await,
+            (saved, _) => saved,
+        };
+        let mut remote = self.bind(previous.unwrap_or(MANAGER_PORT), None).await?;
+        let port = remote.addr.port();
+        let Some(previous) = previous.filter(|previous| *previous != port) else {
+            return Ok((remote, false));
+        };
+        match remote.bind_previous(previous, self.security).await {
+            Ok(()) => warn!(
+                port,
+                previous,
+                "the listen port has changed; the previous one stays open until the next restart, so that nodes learn the \
+                 new one. Update --advertise and the firewall, and restart only when all nodes are ready"
+            ),
+            Err(error) => warn!(
+                port,
+                previous,
+                %error,
+                "the listen port has changed and the previous one is unavailable, so nodes that know no other manager are \
+                 cut off. Restart with the previous port, or join those nodes again"
+            ),
+        }
+        Ok((remote, true))
+    }
+
+    /// Binds the address of `--listen`. Without one, binds `port`, or `fallback` if that is in use.
+    async fn bind(&self, port: u16, fallback: Option<u16>) -> Result<Remote, NodeError> {
+        let (mut addr, fallback) = match self.config.listen {
+            Some(addr) => (addr, None),
+            None => (SocketAddr::new(self.config.listen_or_default().ip(), port), fallback),
+        };
+        let mut bound = Remote::bind(addr, self.security).await;
+        if let (Err(error), Some(fallback)) = (&bound, fallback)
+            && error.kind() == io::ErrorKind::AddrInUse
+        {
+            info!(port, fallback, "the listen port is in use; trying the fallback port");
+            addr.set_port(fallback);
+            bound = Remote::bind(addr, self.security).await;
+        }
+        let remote = bound.map_err(|error| NodeError::Listen {
+            addr: addr.to_string(),
+            reason: format!("{error}; choose another --listen address, or stop what uses this one"),
+        })?;
+        // A full disk must not keep a manager from starting.
+        if self.files.read_port() != Some(remote.addr.port())
+            && let Err(error) = self.files.write_port(remote.addr.port())
+        {
+            warn!(%error, "saving the listen port failed");
+        }
+        Ok(remote)
+    }
+}
+
+/// Infers the listen port from the advertised address, for state folders of versions that did not save it. The port of an
+/// address that is not on this machine may be translated by NAT, and then says nothing.
+async fn listen_port_of(advertised: &Address) -> Option<u16> {
+    let port = advertised.port?;
+    let is_listen_port = matches!(port, MANAGER_PORT | FALLBACK_PORT)
+        || UdpSocket::bind((advertised.host.as_str(), 0)).await.is_ok();
+    is_listen_port.then_some(port)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::host_and_port;
+
+    #[tokio::test]
+    async fn a_port_behind_nat_is_not_taken_for_the_listen_port() {
+        for (advertised, expected) in [
+            ("127.0.0.1:12377", Some(12377)),
+            ("192.0.2.200:12377", None),
+            ("192.0.2.200:2378", Some(2378)),
+        ] {
+            let found = listen_port_of(&host_and_port(advertised).unwrap()).await;
+            assert_eq!(found, expected, "{advertised}");
+        }
+    }
+}

@@ -5,6 +5,8 @@
 
 use std::{
     convert::Infallible,
+    fs,
+    os::unix::fs::{DirBuilderExt as _, PermissionsExt as _},
     path::Path,
     sync::Arc,
     task::{Context, Poll},
@@ -27,6 +29,8 @@ use crate::{
     diagnosis::{DiagnosisService, Reporter},
     node::{Node, NodeError},
 };
+
+const FOLDER_MODE: u32 = 0o755;
 
 /// A control socket that is bound and not served yet.
 pub struct Bound {
@@ -51,9 +55,12 @@ impl ServerTls for DaemonTls {
 
 /// Binds the socket. Fails if another daemon answers on it.
 pub fn bind(path: &Path) -> anyhow::Result<Bound> {
-    if let Some(folder) = path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
-        use std::os::unix::fs::DirBuilderExt as _;
-        std::fs::DirBuilder::new().recursive(true).mode(0o755).create(folder)?;
+    if let Some(folder) = path.parent().filter(|folder| !folder.as_os_str().is_empty())
+        && !folder.exists()
+    {
+        fs::DirBuilder::new().recursive(true).mode(FOLDER_MODE).create(folder)?;
+        // The umask must not hide the Docker socket in this folder from its group.
+        fs::set_permissions(folder, fs::Permissions::from_mode(FOLDER_MODE))?;
     }
     let tls = Arc::new(DaemonTls::default());
     let socket = ControlSocket::bind(path, Arc::clone(&tls) as Arc<dyn ServerTls>)?;

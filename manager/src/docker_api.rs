@@ -1,5 +1,8 @@
 //! Serves Docker's Engine API: on a unix socket beside the control socket, and where else the operator says.
 
+mod access;
+mod find_engine;
+
 use std::{
     fs,
     path::{self, Path, PathBuf},
@@ -21,10 +24,15 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use self::{
+    access::{Access, EngineAccess},
+    find_engine::find_engine,
+};
 use crate::{
     control_socket,
     daemon::{Daemon, State},
     options::{DockerAddress, DockerOptions},
+    systemd::ActivatedSockets,
 };
 
 /// Name of the socket that there is by default.
@@ -39,6 +47,7 @@ pub struct Listeners {
     ports: Vec<(TcpListener, Option<TlsAcceptor>)>,
     engine: Option<PathBuf>,
     is_engine_worker: bool,
+    engine_access: Option<EngineAccess>,
 }
 
 impl Listeners {
@@ -61,27 +70,57 @@ pub fn default_socket(control: &Path) -> PathBuf {
 
 /// Binds what the options say.
 pub async fn bind(options: &DockerOptions, control: &Path) -> anyhow::Result<Listeners> {
-    let mut listeners = Listeners {
-        engine: options.engine.clone(),
-        is_engine_worker: options.engine_worker,
-        ..Default::default()
-    };
+    bind_activated(options, control, &ActivatedSockets::default()).await
+}
+
+/// Like [`bind`], but uses the sockets that systemd has bound already.
+pub async fn bind_activated(
+    options: &DockerOptions,
+    control: &Path,
+    activated: &ActivatedSockets,
+) -> anyhow::Result<Listeners> {
     let group = options.docker_api_group.as_deref().map(group_id).transpose()?;
+    let mut listeners =
+        bind_addresses(options, control, |path| match activated.listener(path)? {
+            Some(listener) => Ok((listener, SocketFile::inherited(path))),
+            None => Ok(SocketFile::bind(path, None)?),
+        })
+        .await?;
+    let served: Vec<PathBuf> =
+        listeners.sockets.iter().map(|(_, file)| file.path().to_owned()).collect();
+    activated.reject_others(&served)?;
+    let own: Vec<&Path> = served.iter().map(PathBuf::as_path).chain(activated.paths()).collect();
+    listeners.engine = find_engine(&options.engine, &own)?;
+    if let (Some(engine), None) = (&listeners.engine, group) {
+        listeners.engine_access = Some(EngineAccess::new(engine.clone(), served));
+        return Ok(listeners);
+    }
+    for socket in &served {
+        // The socket still works for its owner.
+        if let Err(error) = Access::for_group(group).apply(socket) {
+            warn!(socket = %socket.display(), %error, "cannot set the socket's group and mode; run skepd as root");
+        }
+    }
+    Ok(listeners)
+}
+
+async fn bind_addresses(
+    options: &DockerOptions,
+    control: &Path,
+    bind_socket: impl Fn(&Path) -> anyhow::Result<(UnixListener, SocketFile)>,
+) -> anyhow::Result<Listeners> {
+    let mut listeners = Listeners { is_engine_worker: options.engine_worker, ..Default::default() };
     if options.docker_api.is_empty() {
-        let path = default_socket(control);
-        match SocketFile::bind(&path, group) {
+        match bind_socket(&default_socket(control)) {
             Ok(socket) => listeners.sockets.push(socket),
             // Nobody asked for it, and the daemon has other work.
-            Err(error) => {
-                warn!(error = %format!("{:#}", anyhow::Error::from(error)), "no socket for Docker's clients")
-            }
+            Err(error) => warn!(error = %format!("{error:#}"), "no socket for Docker's clients"),
         }
-        return Ok(listeners);
     }
     for address in &options.docker_api {
         match address {
             DockerAddress::None => {}
-            DockerAddress::Unix(path) => listeners.sockets.push(SocketFile::bind(path, group)?),
+            DockerAddress::Unix(path) => listeners.sockets.push(bind_socket(path)?),
             DockerAddress::Tcp(addr) => {
                 let tls = acceptor(options)?;
                 if tls.is_none() && !addr.ip().is_loopback() {
@@ -119,6 +158,9 @@ pub async fn run(listeners: Listeners, daemon: Daemon, shutdown: CancellationTok
         info!(socket = %file.path().display(), "serving Docker's Engine API");
         tasks.spawn(serve(server.clone(), listener, shutdown.clone()));
         files.push(file);
+    }
+    if let Some(access) = listeners.engine_access {
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(access.follow()));
     }
     for (listener, tls) in listeners.ports {
         if let Ok(addr) = listener.local_addr() {

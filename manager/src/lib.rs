@@ -33,4 +33,5 @@ pub mod options;
 pub mod query;
 pub mod roles;
 pub mod scheduling;
+pub mod systemd;
 pub mod watch;

@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use std::process::ExitCode;
+use std::{process::ExitCode, time::Duration};
 
 use anyhow::{Context as _, anyhow};
 use clap::{CommandFactory as _, FromArgMatches as _};
@@ -15,6 +15,7 @@ use skep_manager::{
     dev, docker_api, logging, metrics,
     node::NewClusterOptions,
     options::{Command, DaemonOptions, Options},
+    systemd::{self, ActivatedSockets},
 };
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
@@ -30,9 +31,31 @@ use tracing::{error, info};
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+/// How long readiness waits for the node in the state folder. Resuming can depend on other managers.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
+
 fn main() -> ExitCode {
-    let arguments = skep_input::without_empty_variables(Options::command()).get_matches();
-    let options = Options::from_arg_matches(&arguments).unwrap_or_else(|error| error.exit());
+    let activated = match ActivatedSockets::from_env() {
+        Ok(activated) => activated,
+        Err(error) => {
+            eprintln!("skepd: {error:#}");
+            return ExitCode::from(2);
+        }
+    };
+    let code = parse_and_run(&activated);
+    if code != ExitCode::SUCCESS {
+        activated.reject_waiting();
+    }
+    code
+}
+
+fn parse_and_run(activated: &ActivatedSockets) -> ExitCode {
+    let arguments = skep_input::without_empty_variables(Options::command()).try_get_matches();
+    let options = arguments.and_then(|arguments| Options::from_arg_matches(&arguments));
+    let options = options.unwrap_or_else(|error| {
+        activated.reject_waiting();
+        error.exit()
+    });
     let (format, level) = match &options.command {
         Some(Command::Dev(dev)) => (dev.log_format, &dev.log_level),
         None => (options.daemon.log_format, &options.daemon.log_level),
@@ -50,7 +73,7 @@ fn main() -> ExitCode {
         .enable_all()
         .build()
         .context("the async runtime cannot be started")
-        .and_then(|runtime| runtime.block_on(run(&options)));
+        .and_then(|runtime| runtime.block_on(run(&options, activated)));
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -60,7 +83,7 @@ fn main() -> ExitCode {
     }
 }
 
-async fn run(options: &Options) -> anyhow::Result<()> {
+async fn run(options: &Options, activated: &ActivatedSockets) -> anyhow::Result<()> {
     let shutdown = CancellationToken::new();
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -75,17 +98,21 @@ async fn run(options: &Options) -> anyhow::Result<()> {
     });
     match &options.command {
         Some(Command::Dev(dev)) => dev::run(dev, shutdown).await,
-        None => daemon(&options.daemon, shutdown).await,
+        None => daemon(&options.daemon, activated, shutdown).await,
     }
 }
 
-async fn daemon(options: &DaemonOptions, shutdown: CancellationToken) -> anyhow::Result<()> {
+async fn daemon(
+    options: &DaemonOptions,
+    activated: &ActivatedSockets,
+    shutdown: CancellationToken,
+) -> anyhow::Result<()> {
     let config = Config::from_options(options).map_err(anyhow::Error::msg)?;
     let schedule = Schedule::new(&options.backups)?;
     let socket = control_socket::bind(&config.control).with_context(|| {
         format!("the control socket {} cannot be opened", config.control.display())
     })?;
-    let docker = docker_api::bind(&options.docker, &config.control).await?;
+    let docker = docker_api::bind_activated(&options.docker, &config.control, activated).await?;
     let metrics_listener = match config.metrics {
         Some(addr) => Some(
             tokio::net::TcpListener::bind(addr)
@@ -103,7 +130,6 @@ async fn daemon(options: &DaemonOptions, shutdown: CancellationToken) -> anyhow:
     let (daemon, actor) = Daemon::start(config, Clock::system(), shutdown.clone())?;
     let mut tasks = JoinSet::new();
     tasks.spawn(control_socket::serve(socket, daemon.clone(), shutdown.clone()));
-    tasks.spawn(docker_api::run(docker, daemon.clone(), shutdown.clone()));
     if let Some(schedule) = schedule {
         tasks.spawn(schedule.run(daemon.clone(), shutdown.clone()));
     }
@@ -111,6 +137,14 @@ async fn daemon(options: &DaemonOptions, shutdown: CancellationToken) -> anyhow:
         tasks.spawn(metrics::serve(listener, daemon.clone(), shutdown.clone()));
     }
     tasks.spawn(actor);
+    if !activated.is_empty() {
+        // Clients that connected during a restart stay queued until the manager can answer them.
+        let mut state = daemon.watch_state();
+        let resumed = state.wait_for(|state| !matches!(state, State::Pending));
+        let _ = tokio::time::timeout(RESUME_TIMEOUT, resumed).await;
+    }
+    tasks.spawn(docker_api::run(docker, daemon.clone(), shutdown.clone()));
+    systemd::notify_ready();
     let entered = tokio::select! {
         result = enter(&daemon, options) => result,
         () = shutdown.cancelled() => Ok(()),

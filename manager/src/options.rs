@@ -129,10 +129,10 @@ pub struct DockerOptions {
     /// docker.sock beside the control socket].
     #[arg(long, env = "SKEP_DOCKER_API", value_name = "URL", value_delimiter = ',', value_parser = docker_address)]
     pub docker_api: Vec<DockerAddress>,
-    /// Socket of this machine's Docker Engine, unix:///PATH, which then answers at --docker-api all that is not about
-    /// the swarm.
-    #[arg(long, env = "SKEP_ENGINE", value_name = "URL", value_parser = unix_socket)]
-    pub engine: Option<PathBuf>,
+    /// This machine's Docker Engine, which answers at --docker-api all that is not about the swarm: unix:///PATH, auto
+    /// or none. The systemd unit sets auto.
+    #[arg(long, env = "SKEP_ENGINE", value_name = "URL", default_value = "none", value_parser = engine)]
+    pub engine: EngineOption,
     /// Make the engine of --engine a worker of the swarm that this daemon is in: true or false.
     #[arg(
         long,
@@ -143,7 +143,8 @@ pub struct DockerOptions {
         value_parser = BoolishValueParser::new()
     )]
     pub engine_worker: bool,
-    /// Group whose members may use the sockets of --docker-api, by name or number.
+    /// Group whose members may use the sockets of --docker-api, by name or number [default: the group and mode of the
+    /// engine's socket].
     #[arg(long, env = "SKEP_DOCKER_API_GROUP", value_name = "GROUP")]
     pub docker_api_group: Option<String>,
     /// Certificate of --docker-api tcp://…, as a PEM file.
@@ -178,10 +179,26 @@ pub enum DockerAddress {
     None,
 }
 
-fn unix_socket(text: &str) -> Result<PathBuf, String> {
+/// The value of `--engine`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum EngineOption {
+    /// Use no engine.
+    #[default]
+    None,
+    /// Use this machine's engine, if one is installed.
+    Auto,
+    /// Use the engine at this socket.
+    Socket(PathBuf),
+}
+
+fn engine(text: &str) -> Result<EngineOption, String> {
     match docker_address(text) {
-        Ok(DockerAddress::Unix(path)) => Ok(path),
-        _ => Err("write unix:///PATH, for example unix:///var/run/docker.sock".into()),
+        Ok(DockerAddress::Unix(path)) => Ok(EngineOption::Socket(path)),
+        Ok(DockerAddress::None) => Ok(EngineOption::None),
+        _ if text.trim() == "auto" => Ok(EngineOption::Auto),
+        _ => {
+            Err("write auto, none or unix:///PATH, for example unix:///var/run/docker.sock".into())
+        }
     }
 }
 

@@ -45,13 +45,17 @@ pub enum BindError {
 /// Removes the socket file when it is dropped, unless another socket has replaced it.
 pub struct SocketFile {
     path: PathBuf,
-    inode: u64,
+    /// `None` if another process owns the file.
+    inode: Option<u64>,
 }
 
 impl SocketFile {
-    /// Creates a socket that its owner may open, and the members of `group` if there is one. Replaces a stale socket.
+    /// Creates a socket that its owner may open, and the members of `group` if there is one. Replaces a stale socket or an
+    /// empty directory.
     pub fn bind(path: &Path, group: Option<u32>) -> Result<(UnixListener, SocketFile), BindError> {
         let io = |source| BindError::Io { path: path.to_owned(), source };
+        // Docker creates a directory when the source of a bind mount is missing. The call fails for anything else.
+        let _ = fs::remove_dir(path);
         refuse_living(path)?;
         // Bind to a temporary name and rename, so that the final path never refers to a socket with wider permissions.
         let aside = aside(path);
@@ -67,7 +71,12 @@ impl SocketFile {
         }
         let inode = fs::symlink_metadata(&aside).map_err(io)?.ino();
         fs::rename(&aside, path).map_err(io)?;
-        Ok((listener, SocketFile { path: path.to_owned(), inode }))
+        Ok((listener, SocketFile { path: path.to_owned(), inode: Some(inode) }))
+    }
+
+    /// A socket that a service manager created. Its file is never removed.
+    pub fn inherited(path: &Path) -> SocketFile {
+        SocketFile { path: path.to_owned(), inode: None }
     }
 
     /// Where it is.
@@ -104,7 +113,7 @@ fn refuse_living(path: &Path) -> Result<(), BindError> {
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        if fs::symlink_metadata(&self.path).is_ok_and(|metadata| metadata.ino() == self.inode)
+        if fs::symlink_metadata(&self.path).is_ok_and(|metadata| Some(metadata.ino()) == self.inode)
             && let Err(error) = fs::remove_file(&self.path)
         {
             tracing::debug!("socket {:?} not removed: {error}", self.path);

@@ -22,6 +22,7 @@ mod removal;
 mod renewal;
 mod restart;
 mod root_rotation;
+mod socket_files;
 mod support;
 mod upgrade;
 mod workers;

@@ -1,0 +1,81 @@
+//! Sets the group and mode of the sockets of Docker's API.
+
+use std::{
+    fs, io,
+    os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _, chown},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use tracing::warn;
+
+/// An engine takes longer than this from creating its socket to starting a container.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Who may open a socket.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Access {
+    group: Option<u32>,
+    mode: u32,
+}
+
+impl Access {
+    /// The owner, and the members of `group` if there is one.
+    pub fn for_group(group: Option<u32>) -> Access {
+        Access { group, mode: if group.is_some() { 0o660 } else { 0o600 } }
+    }
+
+    /// Reads it from a socket; `None` if there is no socket at `path`.
+    pub fn of_socket(path: &Path) -> Option<Access> {
+        let file = fs::metadata(path).ok().filter(|file| file.file_type().is_socket())?;
+        Some(Access { group: Some(file.gid()), mode: file.mode() & 0o777 })
+    }
+
+    /// Sets it on a socket.
+    pub fn apply(self, socket: &Path) -> io::Result<()> {
+        let current = fs::metadata(socket)?.gid();
+        if self.group.is_some_and(|group| group != current) {
+            // The new group must not get the old mode.
+            Access::for_group(None).apply(socket)?;
+            chown(socket, None, self.group)?;
+        }
+        fs::set_permissions(socket, fs::Permissions::from_mode(self.mode))
+    }
+}
+
+/// Copies the access of the engine's socket to ours, so that the same users and containers can open both.
+pub struct EngineAccess {
+    engine: PathBuf,
+    sockets: Vec<PathBuf>,
+    copied: Option<Access>,
+}
+
+impl EngineAccess {
+    /// Copies it now, if the engine has its socket.
+    pub fn new(engine: PathBuf, sockets: Vec<PathBuf>) -> EngineAccess {
+        let mut access = EngineAccess { engine, sockets, copied: None };
+        access.copy();
+        access
+    }
+
+    /// Copies it whenever it changes. Never returns; safe to drop.
+    pub async fn follow(mut self) {
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            self.copy();
+        }
+    }
+
+    fn copy(&mut self) {
+        let Some(access) = Access::of_socket(&self.engine) else { return };
+        if self.copied.replace(access) == Some(access) {
+            return;
+        }
+        for socket in &self.sockets {
+            if let Err(error) = access.apply(socket) {
+                warn!(socket = %socket.display(), %error,
+                    "cannot copy the group of the engine's socket; run skepd as root, or set --docker-api-group");
+            }
+        }
+    }
+}

@@ -13,13 +13,14 @@ pub mod dashboard_process;
 pub mod described;
 pub mod docker_hosts;
 pub mod examples;
+pub mod log_tail;
 pub mod network;
 pub mod packages;
+pub mod released;
 pub mod replica;
 pub mod requirements;
 pub mod skepd_process;
 pub mod wait;
 pub mod writers;
 
-mod log_tail;
 mod slow_line;

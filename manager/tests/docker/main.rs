@@ -8,6 +8,7 @@ mod backup;
 mod check;
 mod failover;
 mod join;
+mod machines;
 mod mixed;
 mod networks;
 mod removal;

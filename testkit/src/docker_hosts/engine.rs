@@ -1,44 +1,35 @@
-//! A Docker Engine on its own host: with separate folders, sockets, network, host name and processes.
+//! A Docker Engine with default paths, on a host with its own mounts, network, host name and processes.
 
 use std::{
+    ffi::OsStr,
     fmt::Display,
-    fs::{self, File},
-    io,
+    fs, io,
     net::Ipv4Addr,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::Command,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
-use super::{Container, HostsError, containers, image};
-use crate::{
-    command::{CommandError, run},
-    log_tail::log_tail,
-    network::NetworkHost,
-    wait::until_blocking,
-};
+use super::{Container, HostProcess, HostsError, containers, image};
+use crate::{command::run, log_tail::log_tail, network::NetworkHost, wait::until_blocking};
 
 /// Timeout for the start of an engine, which takes about 5 s on an idle machine.
 const UP_LIMIT: Duration = Duration::from_secs(60);
-/// Timeout for the stop of an engine, which first stops its containers, with 10 s for each.
-const STOP_LIMIT: Duration = Duration::from_secs(30);
 
-/// Runs the engine in new mount, process and host name namespaces. It has its own folders, and DNS lookups fail at
-/// once, so that nothing waits for a registry.
-const START: &str = r#"
+/// The first process of a host. `/run` and `/var/lib` are the host's own, and mounts are shared as under systemd. DNS
+/// lookups fail at once, so that nothing waits for a registry. The shell then reaps orphans.
+const INIT: &str = r#"
 hostname "$1"
-dir="$2"
-cgroup="$3"
-shift 3
-mkdir -p /run/docker /run/containerd
-mount -t tmpfs tmpfs /run/docker
-mount -t tmpfs tmpfs /run/containerd
-mount --bind "$dir/resolv.conf" /etc/resolv.conf
-exec dockerd --debug --data-root "$dir/data" --exec-root "$dir/exec" --pidfile "$dir/pid" \
-    --cgroup-parent "/$cgroup" --host "unix://$dir/docker.sock" "$@"
+mount --bind "$2/resolv.conf" /etc/resolv.conf
+mount --no-mtab --bind "$2/run" /run
+test -e /etc/resolv.conf || install -D "$2/resolv.conf" "$(readlink -m /etc/resolv.conf)"
+mount --bind "$2/lib" /var/lib
+mount --make-rshared /
+touch /run/booted
+while :; do sleep 3600; done
 "#;
 
 /// A Docker Engine.
@@ -49,13 +40,14 @@ pub struct DockerHost {
     cgroup: String,
     /// Additional arguments for the engine.
     arguments: Vec<String>,
-    running: Mutex<Option<Running>>,
+    processes: Mutex<Processes>,
 }
 
-struct Running {
-    /// `unshare`, the parent of the engine.
-    parent: Child,
-    engine: Pid,
+#[derive(Default)]
+struct Processes {
+    engine: Option<HostProcess>,
+    /// Holds the namespaces. All other processes of the host end with it.
+    init: Option<HostProcess>,
     frozen: bool,
 }
 
@@ -70,15 +62,15 @@ impl DockerHost {
         let name = host.namespace.clone();
         let dir = dir.join(&name);
         let prepare = || -> io::Result<()> {
-            fs::create_dir_all(dir.join("data"))?;
-            fs::create_dir_all(dir.join("exec"))?;
+            fs::create_dir_all(dir.join("lib"))?;
+            fs::create_dir_all(dir.join("run"))?;
             fs::write(dir.join("resolv.conf"), "nameserver 127.0.0.1\n")
         };
         prepare().map_err(|source| HostsError::Prepare { path: dir.clone(), source })?;
         let cgroup = cgroup.to_owned();
         let arguments = arguments.iter().map(|&argument| argument.to_owned()).collect();
-        let running = Mutex::new(None);
-        let created = DockerHost { host, name, dir, cgroup, arguments, running };
+        let processes = Mutex::default();
+        let created = DockerHost { host, name, dir, cgroup, arguments, processes };
         created.start()?;
         Ok(created)
     }
@@ -100,17 +92,17 @@ impl DockerHost {
 
     /// SwarmKit's control socket, which works while the engine is a manager: gRPC over TLS.
     pub fn control_socket(&self) -> PathBuf {
-        self.dir.join("exec/swarm/control.sock")
+        self.run_dir().join("docker/swarm/control.sock")
     }
 
     /// The folder with the engine's swarm state: certificates and addresses of managers.
     pub fn swarm_dir(&self) -> PathBuf {
-        self.dir.join("data/swarm")
+        self.lib_dir().join("docker/swarm")
     }
 
     /// The process ID of the engine; `None` while it is stopped.
     pub fn pid(&self) -> Option<u32> {
-        self.running().as_ref().map(|r| r.engine.as_raw_nonzero().get().unsigned_abs())
+        self.processes().engine.as_ref().map(HostProcess::pid)
     }
 
     /// Runs a `docker` command, and returns its output.
@@ -120,7 +112,7 @@ impl DockerHost {
 
     /// The socket of the engine's API, which `docker` uses.
     pub fn socket(&self) -> PathBuf {
-        self.dir.join("docker.sock")
+        self.run_dir().join("docker.sock")
     }
 
     /// A `docker` command for this engine.
@@ -141,38 +133,56 @@ impl DockerHost {
         image::import_busybox(self.docker_command(), &self.dir.join("image"), name)
     }
 
-    /// Starts the engine if it is not running, without waiting for it.
+    /// Starts the host and the engine if they are not running, without waiting for the engine.
     pub fn start(&self) -> Result<(), HostsError> {
-        let mut running = self.running();
-        if running.is_some() {
+        self.boot()?;
+        let mut command = self.command("dockerd");
+        command.args(["--debug", "--cgroup-parent", &format!("/{}", self.cgroup)]);
+        command.args(&self.arguments);
+        let mut processes = self.processes();
+        if processes.engine.is_none() {
+            processes.engine = Some(HostProcess::spawn(&mut command, &self.log_path())?);
+        }
+        Ok(())
+    }
+
+    /// Starts the host with an empty `/run` if it is not running, but not the engine.
+    pub fn boot(&self) -> Result<(), HostsError> {
+        let mut processes = self.processes();
+        if processes.init.is_some() {
             return Ok(());
         }
-        // These files have process IDs from the last start. The engine would wait for another process with the old ID
-        // of containerd instead of starting containerd.
-        for stale in ["pid", "exec/containerd/containerd.pid"] {
-            let _ = fs::remove_file(self.dir.join(stale));
-        }
-        let path = self.log_path();
-        let log = File::options().create(true).append(true).open(&path);
-        let log = log.and_then(|log| Ok((log.try_clone()?, log)));
-        let (out, err) = log.map_err(|source| HostsError::Prepare { path, source })?;
+        let path = self.run_dir();
+        let emptied = fs::remove_dir_all(&path).and_then(|()| fs::create_dir(&path));
+        emptied.map_err(|source| HostsError::Prepare { path, source })?;
         let mut command = self.host.command("unshare");
-        command
-            .args(["--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc"])
-            .args(["sh", "-e", "-c", START, "start", &self.name])
-            .arg(&self.dir)
-            .arg(&self.cgroup)
-            .args(&self.arguments)
-            .stdin(Stdio::null())
-            .stdout(out)
-            .stderr(err);
-        let parent = command.spawn();
-        let parent =
-            parent.map_err(|source| CommandError::Run { program: "unshare".into(), source })?;
-        let engine = only_child(parent.id());
-        let engine = engine.map_err(|source| self.not_ready(source))?;
-        *running = Some(Running { parent, engine, frozen: false });
+        command.args(["--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc"]);
+        command.args(["sh", "-e", "-c", INIT, "init", &self.name]).arg(&self.dir);
+        let init = HostProcess::spawn(&mut command, &self.log_path())?;
+        self.wait_for("the host to boot", UP_LIMIT, || self.run_dir().join("booted").metadata())?;
+        processes.init = Some(init);
         Ok(())
+    }
+
+    /// A command that runs `program` in all namespaces of the host. Panics if the host is not running.
+    pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
+        let init = self.processes().init.as_ref().expect("the host is running").pid();
+        let mut command = Command::new("nsenter");
+        command.arg(format!("--target={init}"));
+        command.args(["--mount", "--uts", "--pid", "--net", "--"]).arg(program);
+        // Contexts of the Docker CLI belong to the host too.
+        command.env("DOCKER_CONFIG", "/var/lib/docker-cli").env_remove("DOCKER_HOST");
+        command
+    }
+
+    /// Where this process finds the host's `/run`.
+    pub fn run_dir(&self) -> PathBuf {
+        self.dir.join("run")
+    }
+
+    /// Where this process finds the host's `/var/lib`.
+    pub fn lib_dir(&self) -> PathBuf {
+        self.dir.join("lib")
     }
 
     /// Waits until the engine answers.
@@ -185,19 +195,19 @@ impl DockerHost {
     /// The network namespace from which the engine sends requests for published ports to containers. It exists while
     /// the engine runs and is part of a swarm.
     pub fn ingress_namespace(&self) -> Option<PathBuf> {
-        let root = PathBuf::from(format!("/proc/{}/root", self.pid()?));
-        let namespace = self.dir.join("exec/netns/ingress_sbox");
-        Some(root.join(namespace.strip_prefix("/").unwrap_or(&namespace)))
+        Some(format!("/proc/{}/root/run/docker/netns/ingress_sbox", self.pid()?).into())
     }
 
-    /// Stops the engine with SIGTERM, and waits until it has exited.
+    /// Stops the engine with SIGTERM, and waits until it has exited. Other processes of the host continue.
     pub fn stop(&self) -> Result<(), HostsError> {
-        self.end(Signal::TERM)
+        self.thaw();
+        self.processes().engine.take().map_or(Ok(()), HostProcess::stop)
     }
 
-    /// Kills the engine and its containers, like a power failure.
+    /// Kills all processes of the host, like a power failure.
     pub fn kill(&self) -> Result<(), HostsError> {
-        self.end(Signal::KILL)
+        *self.processes() = Processes::default();
+        Ok(())
     }
 
     /// Freezes the engine with SIGSTOP while its containers keep running: to others it looks like a network failure.
@@ -212,7 +222,8 @@ impl DockerHost {
 
     /// Whether the engine is running and not frozen.
     pub fn answers(&self) -> bool {
-        self.running().as_ref().is_some_and(|running| !running.frozen)
+        let processes = self.processes();
+        processes.engine.is_some() && !processes.frozen
     }
 
     /// Repeats `probe` until it succeeds. Its error describes the current state.
@@ -236,30 +247,15 @@ impl DockerHost {
     }
 
     fn set_frozen(&self, frozen: bool) {
-        if let Some(running) = self.running().as_mut() {
-            // It may have exited already; the next call notices.
-            let _ = kill_process(running.engine, if frozen { Signal::STOP } else { Signal::CONT });
-            running.frozen = frozen;
+        let processes = &mut *self.processes();
+        if let Some(engine) = &mut processes.engine {
+            engine.signal(if frozen { Signal::STOP } else { Signal::CONT });
+            processes.frozen = frozen;
         }
     }
 
-    fn end(&self, signal: Signal) -> Result<(), HostsError> {
-        let mut running = self.running();
-        let Some(Running { parent, engine, .. }) = running.as_mut() else { return Ok(()) };
-        // It may have exited already.
-        let _ = kill_process(*engine, signal);
-        let ended = until_blocking("the engine to end", STOP_LIMIT, || match parent.try_wait() {
-            Ok(Some(_)) => Ok(()),
-            Ok(None) => Err("it runs".to_owned()),
-            Err(error) => Err(error.to_string()),
-        });
-        ended.map_err(|source| self.not_ready(source))?;
-        *running = None;
-        Ok(())
-    }
-
-    fn running(&self) -> MutexGuard<'_, Option<Running>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    fn processes(&self) -> MutexGuard<'_, Processes> {
+        self.processes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn not_ready(&self, source: crate::wait::NotInTime) -> HostsError {
@@ -272,20 +268,5 @@ impl Drop for DockerHost {
         if std::thread::panicking() {
             eprintln!("--- end of the log of {}\n{}", self.name, self.log());
         }
-        // The janitor stops the engine. Here only its parent process is waited for, if it has exited.
-        if let Some(running) = self.running().as_mut() {
-            let _ = kill_process(running.engine, Signal::KILL);
-            let _ = running.parent.wait();
-        }
     }
-}
-
-/// The process started by `unshare`, which forks once and is then replaced by the engine.
-fn only_child(parent: u32) -> Result<Pid, crate::wait::NotInTime> {
-    let path = format!("/proc/{parent}/task/{parent}/children");
-    until_blocking("the engine's process", UP_LIMIT, || {
-        let children = fs::read_to_string(&path).map_err(|e| e.to_string())?;
-        let first = children.split_whitespace().next().and_then(|pid| pid.parse().ok());
-        first.and_then(Pid::from_raw).ok_or_else(|| "no child yet".to_owned())
-    })
 }

@@ -6,6 +6,7 @@
 mod containers;
 mod engine;
 mod image;
+mod process;
 
 use std::{io, path::PathBuf, time::Duration};
 
@@ -13,6 +14,7 @@ use tempfile::TempDir;
 
 pub use containers::Container;
 pub use engine::DockerHost;
+pub use process::HostProcess;
 
 use crate::{
     command::CommandError,

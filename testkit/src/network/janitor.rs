@@ -12,7 +12,7 @@ use crate::command::CommandError;
 
 /// Kills all processes in the namespaces of the set, then removes the namespaces, control groups and files. Arguments:
 /// the prefix of the namespaces, and the folder if there is one. The namespaces were created for the set, so all their
-/// processes belong to it. An engine is the first process of its process namespace, so its containers end with it.
+/// processes belong to it. Containers end with the first process of their host.
 const SCRIPT: &str = r#"
 trap '' HUP INT TERM
 cat > /dev/null

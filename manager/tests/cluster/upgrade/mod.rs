@@ -3,6 +3,7 @@
 //! Skipped unless `SKEP_TEST_RELEASED` is the folder with released versions.
 
 mod joins;
-mod released;
 mod rolling;
 mod state;
+
+use skep_testkit::released;

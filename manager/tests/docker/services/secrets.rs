@@ -161,7 +161,7 @@ fn files_with(engine: &DockerHost, text: &str) -> Vec<String> {
     let data = engine.swarm_dir().parent().unwrap().to_owned();
     let mut found = Vec::new();
     search(&data, text.as_bytes(), &mut found);
-    search(&data.with_file_name("exec"), text.as_bytes(), &mut found);
+    search(&engine.run_dir(), text.as_bytes(), &mut found);
     found
 }
 

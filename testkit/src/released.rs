@@ -9,8 +9,9 @@ use std::{
 };
 
 use serde_json::Value;
-use skep_testkit::skepd_process::Skepd;
 use tempfile::TempDir;
+
+use crate::skepd_process::Skepd;
 
 /// The folder with the released versions.
 const VARIABLE: &str = "SKEP_TEST_RELEASED";
@@ -49,6 +50,11 @@ impl Release {
             fs::set_permissions(&program, Permissions::from_mode(0o755)).unwrap();
         }
         Release { folder, programs }
+    }
+
+    /// The name of its folder.
+    pub fn name(&self) -> &str {
+        self.folder.file_name().and_then(|name| name.to_str()).unwrap_or_default()
     }
 
     /// Its `skepd`.

@@ -1,0 +1,161 @@
+//! A host with a Docker Engine and a `skepd`. Calls block, so tests need a multi-threaded runtime.
+
+use std::{
+    fmt::Display,
+    path::{Path, PathBuf},
+    process::Command,
+    sync::Arc,
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use skep_testkit::{
+    command::{CommandError, run},
+    docker_hosts::{DockerHost, HostProcess},
+    log_tail::log_tail,
+    wait::until_blocking,
+};
+use tokio::task::block_in_place;
+
+use crate::{
+    services::command::program,
+    support::{ENGINE_LIMIT, Engines, engines},
+};
+
+/// The engine's socket on a machine.
+pub const ENGINE_SOCKET: &str = "/var/run/docker.sock";
+/// Skep's socket for Docker's API on a machine.
+pub const SKEP_SOCKET: &str = "/run/skep/docker.sock";
+/// The busybox image of every machine. A pull fails at once, so engines use their local copy.
+pub const IMAGE: &str = "127.0.0.1:1/busybox:latest";
+
+/// Most polls start a process, which takes CPU time from the daemons.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+pub struct Machine {
+    skepd: Mutex<Option<HostProcess>>,
+    number: usize,
+    engines: Arc<Engines>,
+}
+
+impl Machine {
+    /// Starts machines on one network, outside a swarm and without `skepd`. `None` if the test is skipped.
+    pub async fn start(count: u8) -> Option<Vec<Machine>> {
+        let engines = Arc::new(engines(count).await?);
+        let machines = engines.hosts().iter().enumerate().map(|(number, host)| {
+            block_in_place(|| host.import_busybox(IMAGE)).unwrap();
+            Machine { skepd: Mutex::default(), number, engines: Arc::clone(&engines) }
+        });
+        Some(machines.collect())
+    }
+
+    /// Like [`start`](Self::start), and all engines are managers of a stock swarm.
+    pub async fn start_stock_swarm(count: u8) -> Option<Vec<Machine>> {
+        let machines = Machine::start(count).await?;
+        block_in_place(|| machines[0].engines.form_swarm()).unwrap();
+        Some(machines)
+    }
+
+    /// The host: its name and address, its engine, and commands in its namespaces.
+    pub fn host(&self) -> &DockerHost {
+        &self.engines.hosts()[self.number]
+    }
+
+    /// Starts `skepd` with the engine and these arguments, and waits until it answers.
+    pub fn start_skepd(&self, arguments: &[&str]) {
+        self.start_skepd_from(Path::new(env!("CARGO_BIN_EXE_skepd")), arguments);
+    }
+
+    /// Like [`start_skepd`](Self::start_skepd), with another program such as a released one.
+    pub fn start_skepd_from(&self, program: &Path, arguments: &[&str]) {
+        let mut command = self.host().command(program);
+        command.arg(format!("--engine=unix://{ENGINE_SOCKET}")).args(arguments);
+        let process = HostProcess::spawn(&mut command, &self.skepd_log()).unwrap();
+        *self.skepd.lock() = Some(process);
+        eventually("skepd to answer", || self.skep(&["status"]));
+    }
+
+    /// Stops `skepd` with SIGTERM.
+    pub fn stop_skepd(&self) {
+        let process = self.skepd.lock().take().expect("skepd is running");
+        block_in_place(|| process.stop()).unwrap();
+    }
+
+    /// Restarts the engine, and waits until it answers.
+    pub fn restart_engine(&self) {
+        block_in_place(|| {
+            self.host().stop().unwrap();
+            self.host().start().unwrap();
+            self.host().wait_until_up().unwrap();
+        });
+    }
+
+    /// Runs `docker` at Skep's socket.
+    pub fn docker(&self, arguments: &[&str]) -> Result<String, CommandError> {
+        output(self.host().command("docker").arg(format!("-Hunix://{SKEP_SOCKET}")).args(arguments))
+    }
+
+    /// Runs `docker` at the engine's socket.
+    pub fn engine_docker(&self, arguments: &[&str]) -> Result<String, CommandError> {
+        output(self.host().command("docker").args(arguments))
+    }
+
+    /// Runs `skep`.
+    pub fn skep(&self, arguments: &[&str]) -> Result<String, CommandError> {
+        output(self.host().command(program()).args(arguments))
+    }
+
+    /// Initializes a swarm with `skepd`, and waits until the engine is in it.
+    pub fn init(&self) {
+        let addr = self.host().addr().to_string();
+        self.docker(&["swarm", "init", "--advertise-addr", &addr]).unwrap();
+        self.wait_until_engine_joined();
+    }
+
+    /// Joins `skepd` as a `manager` or `worker` to the one on `manager`, and waits until the engine is in the swarm.
+    pub fn join(&self, manager: &Machine, role: &str) {
+        let printed = manager.docker(&["swarm", "join-token", role]).unwrap();
+        let command = printed.split_whitespace().skip_while(|word| *word != "docker").skip(1);
+        self.docker(&command.collect::<Vec<_>>()).unwrap();
+        self.wait_until_engine_joined();
+    }
+
+    pub fn wait_until_engine_joined(&self) {
+        let state = ["info", "--format", "{{.Swarm.LocalNodeState}}"];
+        wait_for_output("active", || self.engine_docker(&state));
+    }
+
+    fn skepd_log(&self) -> PathBuf {
+        self.host().log_path().with_file_name("skepd.log")
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let (name, log) = (self.host().name(), log_tail(&self.skepd_log()));
+            eprintln!("--- end of the log of skepd on {name}\n{log}");
+        }
+    }
+}
+
+/// Repeats `probe` until it succeeds.
+#[track_caller]
+pub fn eventually<T, E: Display>(what: &str, mut probe: impl FnMut() -> Result<T, E>) -> T {
+    let probe = || probe().inspect_err(|_| std::thread::sleep(POLL_INTERVAL));
+    block_in_place(|| until_blocking(what, ENGINE_LIMIT, probe)).unwrap()
+}
+
+/// Repeats a command until it prints `expected`.
+#[track_caller]
+pub fn wait_for_output(expected: &str, command: impl Fn() -> Result<String, CommandError>) {
+    eventually(&format!("the output {expected:?}"), || match command() {
+        Ok(output) if output == expected => Ok(()),
+        Ok(output) => Err(output),
+        Err(error) => Err(error.to_string()),
+    });
+}
+
+fn output(command: &mut Command) -> Result<String, CommandError> {
+    block_in_place(|| run(command)).map(|output| output.trim().to_owned())
+}

@@ -1,0 +1,4 @@
+//! Machines as users have them: a Docker Engine and a paired `skepd`, both with their default paths.
+
+mod machine;
+mod restarts;

@@ -6,7 +6,7 @@ use skep_proto::{
     skep::{GetRaftStatusRequest, InitRequest},
     swarmkit::{ListConfigsRequest, RemoveNodeRequest},
 };
-use skep_testkit::skepd_process::{SETTLE_LIMIT, SkepdCluster};
+use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd, SkepdCluster};
 
 use crate::support::{cluster, create, create_surely, names, raft_id, start};
 
@@ -157,6 +157,19 @@ fn copy_folder(from: &Path, to: &Path) {
     }
 }
 
+/// Waits until the leader knows that a member has all committed entries.
+async fn wait_until_acknowledged(leader: &Skepd, raft_id: u64) {
+    let acknowledged = async |leader: &Skepd| {
+        let status = leader.raft_client().get_raft_status(GetRaftStatusRequest {}).await;
+        let status = status.map_err(|status| status.to_string())?.into_inner();
+        match status.members.iter().find(|member| member.raft_id == raft_id) {
+            Some(member) if member.match_index >= status.commit_index => Ok(()),
+            _ => Err(format!("{status:?}")),
+        }
+    };
+    leader.wait_for("the member to catch up", SETTLE_LIMIT, acknowledged).await.unwrap();
+}
+
 #[tokio::test]
 async fn a_manager_restored_from_an_old_copy_joins_with_a_new_raft_id() {
     let mut cluster = cluster(3).await;
@@ -171,6 +184,8 @@ async fn a_manager_restored_from_an_old_copy_joins_with_a_new_raft_id() {
     copy_folder(&log, copy.path());
     cluster.managers[old].restart().await.unwrap();
     create_surely(&cluster.managers[old], "since-then").await;
+    // The other two can commit that write alone, and the copy is outdated only once this manager has acknowledged it.
+    wait_until_acknowledged(&cluster.managers[leader], before).await;
     cluster.managers[leader].wait_until_ready(3, 3).await.unwrap();
 
     cluster.managers[old].kill();

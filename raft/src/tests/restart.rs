@@ -134,3 +134,19 @@ fn a_member_whose_log_was_put_back_from_an_older_copy_stops() {
         assert_eq!(group.members[1].recorder.entries(), ["a", "b", "c", "d"]);
     }
 }
+
+#[test]
+fn a_member_continues_from_a_copy_that_has_all_acknowledged_entries() {
+    let mut group = Group::new(3);
+    group.propose(0, &["a"]);
+    group.tick(2);
+    let copy = group.members[2].store.recovered().unwrap();
+    group.isolate(2);
+    group.propose(0, &["b"]);
+    group.members[2].store.edit(|disk| *disk = copy);
+    group.restart(2, Start::Restart);
+    group.heal();
+    group.tick(5);
+    assert!(group.members[2].ended.is_none());
+    assert_eq!(group.members[2].recorder.entries(), ["a", "b"]);
+}

@@ -18,6 +18,10 @@ fn learners(leader: &Skepd) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn managers_of_two_versions_join_each_other() {
     for release in releases() {
+        let own = SkepdCluster::form(&release.skepd(), 2).await.unwrap();
+        let knows_learners = learners(&own.managers[0]) > 0;
+        drop(own);
+
         let mut cluster = SkepdCluster::form(skepd(), 2).await.unwrap();
         let token = cluster.managers[0].keys().await.unwrap().manager_join_token;
         assert_eq!(learners(&cluster.managers[0]), 1);
@@ -26,7 +30,9 @@ async fn managers_of_two_versions_join_each_other() {
         released.join(&cluster.managers[0], &token).await.unwrap();
         let beside = start("beside").await;
         beside.join(&cluster.managers[0], &token).await.unwrap();
-        assert_eq!(learners(&cluster.managers[0]), 1, "not all members know learners");
+        // Learners are used only while all members support them.
+        let expected = if knows_learners { 3 } else { 1 };
+        assert_eq!(learners(&cluster.managers[0]), expected, "{}", release.name());
 
         release.skep(&released, &["raft", "transfer", "released"]);
         let below = start("below").await;

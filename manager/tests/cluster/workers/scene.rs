@@ -1,10 +1,6 @@
 //! Three managers, a fleet of workers that records events, and one service.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use skep_agent::{
     fleet::{Fleet, FleetOptions},
@@ -227,12 +223,6 @@ impl Scene {
 
     /// Only the last session of a node may be valid.
     async fn check_sessions(&self) {
-        let present: BTreeMap<String, Option<String>> = self
-            .fleet
-            .workers()
-            .iter()
-            .map(|w| (w.id().to_owned(), w.watch().borrow().session_id.clone()))
-            .collect();
         let leader = &self.cluster.managers[self.cluster.leader().await.unwrap()];
         for (node, sessions) in self.rules.sessions() {
             let worker = self.fleet.worker_of(&node).expect("it is one of the fleet");
@@ -241,14 +231,15 @@ impl Scene {
             let channel = dial.connect(&leader.addr().to_string()).await.unwrap();
             let client = DispatcherClient::new(channel);
             for session_id in sessions {
-                if present[&node].as_ref() == Some(&session_id) {
-                    continue;
-                }
                 // A new leader cannot tell until the node has come to it.
                 let refused = async || {
+                    // Read it each time: the worker may be registering right now.
+                    if worker.watch().borrow().session_id.as_ref() == Some(&session_id) {
+                        return Ok(());
+                    }
                     let request = HeartbeatRequest { session_id: session_id.clone() };
                     let answer = client.clone().heartbeat(request).await;
-                    answer.err().ok_or_else(|| format!("that of node {node} is answered"))
+                    answer.err().map(drop).ok_or_else(|| format!("that of node {node} is answered"))
                 };
                 wait::until("an old session to be refused", SETTLE_LIMIT, refused).await.unwrap();
             }

@@ -117,7 +117,14 @@ pub fn with_status(task: &Task, reported: &TaskStatus, by: &str, at: Timestamp) 
     if !is_new_status(task, reported) {
         return None;
     }
-    let status = TaskStatus { applied_by: by.to_owned(), applied_at: Some(at), ..reported.clone() };
+    // A report may have no time, as when a node that runs no tasks rejects one.
+    let timestamp = reported.timestamp.or(Some(at));
+    let status = TaskStatus {
+        timestamp,
+        applied_by: by.to_owned(),
+        applied_at: Some(at),
+        ..reported.clone()
+    };
     Some(Task { status: Some(status), ..task.clone() })
 }
 
@@ -162,6 +169,7 @@ mod tests {
             let Some(status) = written.and_then(|t| t.status) else { continue };
             assert_eq!((status.state, &status.message), (reported.state, &reported.message));
             assert_eq!((status.applied_by.as_str(), status.applied_at), ("m1", Some(NOW)));
+            assert_eq!(status.timestamp, Some(NOW));
         }
     }
 

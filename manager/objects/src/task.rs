@@ -23,7 +23,7 @@ pub fn state(task: &Task) -> i32 {
 pub fn is_new_status(task: &Task, reported: &TaskStatus) -> bool {
     fn unstamped(status: &TaskStatus) -> impl PartialEq {
         let TaskStatus {
-            timestamp,
+            timestamp: _,
             state,
             message,
             err,
@@ -32,11 +32,13 @@ pub fn is_new_status(task: &Task, reported: &TaskStatus) -> bool {
             applied_by: _,
             applied_at: _,
         } = status;
-        (state, timestamp, message, err, port_status, runtime_status)
+        (state, message, err, port_status, runtime_status)
     }
     let new = TaskStatus::default();
     let stored = task.status.as_ref().unwrap_or(&new);
-    reported.state >= stored.state && unstamped(reported) != unstamped(stored)
+    // A report without a time gets one when it is stored.
+    let has_new_time = reported.timestamp.is_some() && reported.timestamp != stored.timestamp;
+    reported.state >= stored.state && (has_new_time || unstamped(reported) != unstamped(stored))
 }
 
 /// Whether the task should run, now or later, or run to completion.

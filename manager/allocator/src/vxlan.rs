@@ -9,7 +9,7 @@ use skep_proto::ids::NetworkId;
 
 use super::ipam::serial::SerialNumbers;
 
-/// The first id. Smaller ones are left for VLANs and manual use, as in Docker.
+/// The first id that is assigned automatically. Smaller ones are left for VLANs and manual use, as in Docker.
 pub const VXLAN_ID_MIN: u32 = 4096;
 /// The last one: an id has 24 bits (RFC 7348).
 pub const VXLAN_ID_MAX: u32 = (1 << 24) - 1;
@@ -39,7 +39,7 @@ pub enum VxlanError {
     },
     /// The id is outside the range.
     #[error(
-        "network {network}: VXLAN id {id} is not one from {VXLAN_ID_MIN} to {VXLAN_ID_MAX}; name another, or none"
+        "network {network}: VXLAN id {id} is not one from 1 to {VXLAN_ID_MAX}; name another, or none"
     )]
     OutOfRange {
         /// The network that asked.
@@ -86,7 +86,7 @@ impl VxlanIds {
 
     /// Claims a given id. Succeeds if the network has it already.
     pub fn claim(&mut self, network: NetworkId, id: u32) -> Result<(), VxlanError> {
-        if !(VXLAN_ID_MIN..=VXLAN_ID_MAX).contains(&id) {
+        if !(1..=VXLAN_ID_MAX).contains(&id) {
             return Err(VxlanError::OutOfRange { network, id });
         }
         match self.held.get(&id) {
@@ -140,16 +140,13 @@ mod tests {
             ("a", 4097, "4097"),
             ("b", 4097, "network b: VXLAN id 4097 is in use by network a; name another, or none"),
             ("b", 4098, "4098"),
+            ("b", 257, "257"),
             ("b", VXLAN_ID_MAX, "16777215"),
-            (
-                "b",
-                4095,
-                "network b: VXLAN id 4095 is not one from 4096 to 16777215; name another, or none",
-            ),
+            ("b", 0, "network b: VXLAN id 0 is not one from 1 to 16777215; name another, or none"),
             (
                 "b",
                 1 << 24,
-                "network b: VXLAN id 16777216 is not one from 4096 to 16777215; name another, or none",
+                "network b: VXLAN id 16777216 is not one from 1 to 16777215; name another, or none",
             ),
         ] {
             let result = ids.claim(id(network), asked).map(|()| asked);
@@ -161,7 +158,7 @@ mod tests {
         assert_eq!(shown(ids.assign(id("c"))), "4099");
         assert_eq!(ids.owner(4099), Some(id("c")));
         let held: Vec<_> = ids.held().map(|(id, network)| format!("{id}{network}")).collect();
-        assert_eq!(held.join(" "), "4097a 4098b 4099c 16777215b");
+        assert_eq!(held.join(" "), "257b 4097a 4098b 4099c 16777215b");
     }
 
     #[test]

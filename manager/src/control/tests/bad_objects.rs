@@ -5,9 +5,8 @@ use skep_proto::{
     swarmkit::{
         ConfigSpec, CreateConfigRequest, CreateNetworkRequest, CreateSecretRequest,
         DispatcherConfig, Driver, ExternalCa, IpamConfig, IpamOptions, NetworkSpec, Node, NodeSpec,
-        RaftConfig, RemoveServiceRequest, RemoveTaskRequest, SecretSpec, TaskDefaults,
-        UpdateClusterRequest, UpdateNodeRequest, ipam_config::AddressFamily,
-        network_spec::ConfigFrom,
+        RaftConfig, RemoveServiceRequest, RemoveTaskRequest, SecretSpec, UpdateClusterRequest,
+        UpdateNodeRequest, ipam_config::AddressFamily, network_spec::ConfigFrom,
     },
 };
 
@@ -296,10 +295,6 @@ async fn the_cluster() {
         (
             ClusterSpec { raft: Some(ticks), ..spec() },
             "raft: the election tick (2) must be greater",
-        ),
-        (
-            ClusterSpec { task_defaults: Some(TaskDefaults { log_driver: driver("") }), ..spec() },
-            "default log driver: a driver was given without a name",
         ),
     ] {
         let request = UpdateClusterRequest {

@@ -154,18 +154,12 @@ fn table() -> Vec<(ServiceSpec, Code, &'static str)> {
             Bad,
             "ContainerSpec: OOM score adjustment 2000",
         ),
-        (but_container(|c| c.pids_limit = -2), Bad, "ContainerSpec: pids limit -2"),
         (
             but_container(|c| {
                 c.healthcheck = Some(HealthConfig { retries: -1, ..Default::default() });
             }),
             Bad,
             "ContainerSpec: Retries in HealthConfig cannot be negative",
-        ),
-        (
-            but_container(|c| c.stop_grace_period = negative),
-            Bad,
-            "stop grace period cannot be negative",
         ),
         (mounts(&["/a", "/a"]), Bad, "ContainerSpec: duplicate mount point: /a"),
         (mounts(&[""]), Bad, "ContainerSpec: a mount has no target"),

@@ -11,8 +11,7 @@ use skep_proto::{
 };
 
 use super::{
-    Checked, annotations::unnamed, at_most, driver, duration::non_negative, ensure, known, refuse,
-    required,
+    Checked, annotations::unnamed, at_most, duration::non_negative, ensure, known, refuse, required,
 };
 
 /// Nodes renew at half of a certificate's life; shorter ones would keep the signer busy and outlive no outage.
@@ -61,9 +60,6 @@ pub fn cluster_spec(spec: &Option<ClusterSpec>) -> Checked<&ClusterSpec> {
         ensure(!period.is_zero(), || {
             "heartbeat period must be more than 0; leave it out for the default".into()
         })?;
-    }
-    if let Some(defaults) = &spec.task_defaults {
-        driver(defaults.log_driver.as_ref(), "default log driver")?;
     }
     if let Some(raft) = &spec.raft {
         let (heartbeat, election) = (raft.heartbeat_tick, raft.election_tick);
@@ -156,10 +152,7 @@ mod tests {
                 ticks(10, 10),
                 "raft: the election tick (10) must be greater than the heartbeat tick (10)",
             ),
-            (
-                log,
-                "default log driver: a driver was given without a name; name it or leave the driver out",
-            ),
+            (log, "ok"),
         ] {
             assert_eq!(says(cluster_spec(&Some(spec))), expected);
         }

@@ -11,7 +11,7 @@ use skep_proto::swarmkit::{
 
 use super::{
     Checked,
-    duration::non_negative,
+    duration::{any_sign, non_negative},
     ensure,
     image::image_reference,
     known,
@@ -38,14 +38,9 @@ pub(super) fn container_spec(spec: &ContainerSpec) -> Checked {
     }
     mounts(&spec.mounts)?;
     health(spec.healthcheck.as_ref())?;
-    non_negative(spec.stop_grace_period.as_ref(), "stop grace period")?;
+    // With a negative period, engines wait without a limit.
+    any_sign(spec.stop_grace_period.as_ref(), "stop grace period")?;
     known::<Isolation>(spec.isolation, "isolation")?;
-    ensure(spec.pids_limit >= -1, || {
-        format!(
-            "ContainerSpec: pids limit {}: give a number, 0 for none, or -1 for unlimited",
-            spec.pids_limit
-        )
-    })?;
     ensure(OOM_SCORE_ADJ.contains(&spec.oom_score_adj), || {
         format!("ContainerSpec: OOM score adjustment {}: give -1000 to 1000", spec.oom_score_adj)
     })?;
@@ -130,15 +125,9 @@ mod tests {
                 ContainerSpec { env: vec!["A=\0".into()], ..container() },
                 "ContainerSpec: the environment variable \"A\" contains a NUL",
             ),
-            (
-                ContainerSpec { stop_grace_period: minus, ..container() },
-                "stop grace period cannot be negative",
-            ),
+            (ContainerSpec { stop_grace_period: minus, ..container() }, "ok"),
             (ContainerSpec { isolation: 5, ..container() }, "isolation 5 is not a known value"),
-            (
-                ContainerSpec { pids_limit: -2, ..container() },
-                "ContainerSpec: pids limit -2: give a number, 0 for none, or -1 for unlimited",
-            ),
+            (ContainerSpec { pids_limit: -2, ..container() }, "ok"),
             (
                 ContainerSpec { oom_score_adj: 1001, ..container() },
                 "ContainerSpec: OOM score adjustment 1001: give -1000 to 1000",

@@ -112,12 +112,12 @@ mod tests {
     #[test]
     fn a_driver_needs_a_name() {
         use skep_proto::swarmkit::Driver;
-        assert_eq!(says(driver(None, "log driver")), "ok");
+        assert_eq!(says(driver(None, "secret")), "ok");
         let named = Driver { name: "json-file".into(), ..Default::default() };
-        assert_eq!(says(driver(Some(&named), "log driver")), "ok");
+        assert_eq!(says(driver(Some(&named), "secret")), "ok");
         assert_eq!(
-            says(driver(Some(&Driver::default()), "log driver")),
-            "log driver: a driver was given without a name; name it or leave the driver out"
+            says(driver(Some(&Driver::default()), "secret")),
+            "secret: a driver was given without a name; name it or leave the driver out"
         );
     }
 }

@@ -55,7 +55,7 @@ fn one(mount: &Mount) -> Checked {
         })?;
     }
     if let Some(volume) = &mount.volume_options {
-        if volume.subpath.split('/').any(|part| part == "..") || volume.subpath.starts_with('/') {
+        if !stays_inside(&volume.subpath) {
             return refuse(format!(
                 "ContainerSpec: the subpath of the volume at {target} must stay inside the volume"
             ));
@@ -68,6 +68,16 @@ fn one(mount: &Mount) -> Checked {
         }
     }
     Ok(())
+}
+
+/// Whether a path is relative and never leaves the directory that it starts in.
+fn stays_inside(path: &str) -> bool {
+    let depth = path.split('/').try_fold(0_usize, |depth, part| match part {
+        "" | "." => Some(depth),
+        ".." => depth.checked_sub(1),
+        _ => Some(depth + 1),
+    });
+    depth.is_some() && !path.starts_with('/')
 }
 
 #[cfg(test)]
@@ -138,6 +148,7 @@ mod tests {
             says(mounts(&[mount])),
             r#"ContainerSpec: the tmpfs at "/t" cannot have a size of -1 bytes"#
         );
+        assert!(stays_inside("a/../b"));
         for subpath in ["../x", "a/../../b", "/abs"] {
             let volume = VolumeOptions { subpath: subpath.into(), ..Default::default() };
             let mount = Mount { volume_options: Some(volume), ..at(Type::Volume, "v", "/v") };

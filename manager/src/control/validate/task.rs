@@ -6,8 +6,8 @@ use skep_proto::swarmkit::{
 };
 
 use super::{
-    Checked, Invalid, constraint::constraints, container::container_spec, driver, ensure, refuse,
-    required, resources::requirements, restart::restart_policy,
+    Checked, Invalid, constraint::constraints, container::container_spec, ensure, refuse, required,
+    resources::requirements, restart::restart_policy,
 };
 
 /// The shortest name of a runtime that a plugin brings.
@@ -20,7 +20,6 @@ pub(super) fn task_spec(spec: &TaskSpec) -> Checked {
     if let Some(placement) = &spec.placement {
         constraints(&placement.constraints)?;
     }
-    driver(spec.log_driver.as_ref(), "log driver")?;
     networks(&spec.networks)?;
     match &spec.runtime {
         Some(Runtime::Container(container)) => container_spec(container),
@@ -101,10 +100,7 @@ mod tests {
             (generic("plugin", None), "generic runtime: the payload is missing"),
             (generic("plugin", Some(("", "v"))), "generic runtime: the payload has no type"),
             (generic("plugin", Some(("u", ""))), "generic runtime: the payload is empty"),
-            (
-                TaskSpec { log_driver: Some(Driver::default()), ..container() },
-                "log driver: a driver was given without a name; name it or leave the driver out",
-            ),
+            (TaskSpec { log_driver: Some(Driver::default()), ..container() }, "ok"),
             (
                 TaskSpec { networks: vec![Default::default()], ..container() },
                 "an attachment to a network names no network",

@@ -44,13 +44,12 @@ mod support_bundle;
 mod swarm;
 mod takeover;
 mod task;
-mod time_arg;
 mod version;
 
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, error::ErrorKind};
-use skep_docker::shapes;
+use skep_docker::{shapes, time_arg};
 use skep_input::duration;
 
 use crate::{commands::Arguments, errors::Failure};

@@ -14,3 +14,4 @@ pub mod log_stream;
 pub mod registry;
 pub mod server;
 pub mod shapes;
+pub mod time_arg;

@@ -10,9 +10,9 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
-use skep_api::listener::SocketFile;
+use skep_api::{gateway::NO_LEADER, listener::SocketFile};
 use skep_docker::{
-    backend::Backend,
+    backend::{Backend, Replica},
     server::{Server, serve, tls, tls::TlsListener},
 };
 use skep_proto::swarmkit::control_server::Control;
@@ -22,6 +22,7 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
+use tonic::Status;
 use tracing::{info, warn};
 
 use self::{
@@ -142,6 +143,10 @@ async fn bind_addresses(
 pub async fn run(listeners: Listeners, daemon: Daemon, shutdown: CancellationToken) {
     let state = daemon.watch_state();
     let backend = Backend::new(control_socket::Switch::new(daemon.clone()));
+    let backend = backend.with_replica({
+        let daemon = daemon.clone();
+        move || replica(&daemon)
+    });
     let backend = backend.with_leading(move || match daemon.state() {
         State::Active(node) => {
             node.manager()?.leading_control().map(|control| control as Arc<dyn Control>)
@@ -175,6 +180,14 @@ pub async fn run(listeners: Listeners, daemon: Daemon, shutdown: CancellationTok
         };
     }
     while tasks.join_next().await.is_some() {}
+}
+
+/// The store of the daemon's manager, if one is running.
+fn replica(daemon: &Daemon) -> Option<Replica> {
+    let State::Active(node) = daemon.state() else { return None };
+    let manager = node.manager()?;
+    let leader = if manager.has_leader() { Ok(()) } else { Err(Status::unavailable(NO_LEADER)) };
+    Some(Replica { control: manager.stale_control(), leader })
 }
 
 /// The TLS configuration, if the options have a certificate. Clients must have one too.

@@ -20,14 +20,28 @@ const SEND_TIME_MAX: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct QueryPool {
     store: Store,
-    group: Arc<dyn RaftGroup>,
+    /// `None` if stale views are acceptable.
+    group: Option<Arc<dyn RaftGroup>>,
     room: Arc<Semaphore>,
 }
 
 impl QueryPool {
     /// `at_once_max` queries run at a time; others wait.
     pub fn new(store: Store, group: Arc<dyn RaftGroup>, at_once_max: usize) -> QueryPool {
-        QueryPool { store, group, room: Arc::new(Semaphore::new(at_once_max)) }
+        QueryPool { store, group: Some(group), room: Arc::new(Semaphore::new(at_once_max)) }
+    }
+
+    /// The same pool without read barriers.
+    pub fn stale(&self) -> QueryPool {
+        QueryPool { group: None, ..self.clone() }
+    }
+
+    /// Waits until the store has every acknowledged write, unless the pool is [`stale`](Self::stale).
+    pub async fn read_barrier(&self) -> Result<(), ControlError> {
+        match &self.group {
+            Some(group) => Ok(group.read_barrier().await?),
+            None => Ok(()),
+        }
     }
 
     /// Runs a query on a view that includes every write acknowledged before the call. When the future is dropped a
@@ -36,7 +50,7 @@ impl QueryPool {
         &self,
         compute: impl FnOnce(View) -> Result<R, ControlError> + Send + 'static,
     ) -> Result<Response<R>, Status> {
-        self.group.read_barrier().await.map_err(ControlError::from)?;
+        self.read_barrier().await?;
         let closed = |_| Status::unavailable("this manager is stopping");
         let turn = self.room.clone().acquire_owned().await.map_err(closed)?;
         let view = self.store.view();

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 use skep_proto::{
-    network_status::{self, SubnetStatus},
-    swarmkit::{ListNetworksRequest, Network, list_networks_request::Filters},
+    network_status,
+    swarmkit::{ListNetworksRequest, list_networks_request::Filters},
 };
 
-use crate::{connect::Connection, errors::Failure};
+use crate::{connect::Connection, errors::Failure, shapes::network_status_of};
 
 /// The status of the networks with these ids, by id; none of those whose managers do not tell it.
 pub async fn of(
@@ -23,18 +23,5 @@ pub async fn of(
     let reply = connection.control().list_networks(connection.request(request)).await;
     let reply = reply.map_err(Failure::call("ask for the addresses in use"))?;
     let networks = reply.into_inner().networks;
-    Ok(networks.into_iter().filter_map(|n| Some((n.id.clone(), status(&n)?))).collect())
-}
-
-fn status(network: &Network) -> Option<Value> {
-    // What cannot be read is as good as nothing: it is one part of many.
-    let subnets = network_status::read_answer(network.extra.as_ref()).ok()??;
-    let subnet = |status: SubnetStatus| {
-        let (address, prefix) = status.subnet;
-        let counts = json!({ "IPsInUse": status.in_use, "DynamicIPsAvailable": status.available });
-        (format!("{address}/{prefix}"), counts)
-    };
-    let subnets: Map<String, Value> = subnets.into_iter().map(subnet).collect();
-    let ipam = if subnets.is_empty() { json!({}) } else { json!({ "Subnets": subnets }) };
-    Some(json!({ "IPAM": ipam }))
+    Ok(networks.into_iter().filter_map(|n| Some((n.id.clone(), network_status_of(&n)?))).collect())
 }

@@ -1,6 +1,7 @@
 //! The gRPC services of a manager, wherever they are: in this process, or behind a socket.
 
 mod certain;
+mod replica;
 mod swarm;
 
 use std::{error::Error, fmt, sync::Arc, time::Duration};
@@ -16,6 +17,7 @@ use skep_proto::{
 use tonic::{Status, body::Body, service::Interceptor};
 use tower::{Service, ServiceExt as _, util::BoxCloneSyncService};
 
+pub use replica::Replica;
 pub use swarm::Swarm;
 
 /// The time in which a manager has to answer, as in the stock engine.
@@ -43,6 +45,7 @@ impl Interceptor for Deadline {
 pub struct Backend {
     services: Services,
     leading: Leading,
+    replica: Arc<dyn Fn() -> Option<Replica> + Send + Sync>,
 }
 
 impl fmt::Debug for Backend {
@@ -64,6 +67,7 @@ impl Backend {
                 services.map_err(|error| Status::from_error(error.into())),
             ),
             leading: Arc::new(|| None),
+            replica: Arc::new(|| None),
         }
     }
 

@@ -67,7 +67,7 @@ impl Serialize for ObjectEvent {
             actor: Actor { id: &self.id, attributes: &self.attributes },
             scope: "swarm",
             time: at.seconds,
-            time_nano: at.seconds.saturating_mul(1_000_000_000).saturating_add(at.nanos.into()),
+            time_nano: super::unix_nanos(at),
         }
         .serialize(serializer)
     }

@@ -1,37 +1,28 @@
 //! Paired mode: the Docker Engine of this machine answers everything that is not about the swarm.
 //!
-//! Requests and answers are passed on as they are, with their streams, and with connections that are taken over, as
-//! `docker exec` and `docker attach` do.
+//! Requests and answers are passed on as they are, with their streams, and with the hijacked connections of
+//! `docker exec` and `docker attach`.
 
 use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use axum::{
-    body::Body,
-    extract::Request,
-    response::{IntoResponse as _, Response},
-};
+use axum::{body::Body, extract::Request, response::Response};
 use http::{
-    HeaderValue, Method, StatusCode, Uri,
-    header::{CONTENT_TYPE, HOST},
+    HeaderMap, HeaderValue, Method, StatusCode, Uri, Version,
+    header::{CONNECTION, CONTENT_TYPE, HOST, UPGRADE},
 };
 use http_body_util::{BodyExt as _, Limited};
-use hyper::{body::Bytes, client::conn::http1};
-use hyper_util::rt::TokioIo;
+use hyper::{
+    body::Bytes,
+    client::conn::{http1, http2},
+};
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Map, Value};
-use tokio::{
-    io::copy_bidirectional,
-    net::UnixStream,
-    time::{sleep, timeout},
-};
-use tracing::debug;
+use tokio::{net::UnixStream, time::timeout};
 
-use super::{
-    error::ApiError,
-    version::{ApiVersion, NEWEST, OLDEST},
-};
+use super::{connection::Hijacked, error::ApiError, path, version::ApiVersion};
 
 /// The time that an engine on the same machine has to take a connection.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
@@ -39,10 +30,6 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
 /// The largest answer of that kind.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
-
-/// Pause after the head of an answer that takes a connection over. docker-py loses what arrives together with the head, and
-/// an engine that has something to say at once has already said it.
-const HEAD_START: Duration = Duration::from_millis(10);
 
 /// The Docker Engine of this machine.
 #[derive(Clone, Debug)]
@@ -64,32 +51,35 @@ impl Engine {
     /// Passes a request on, and its answer back.
     pub async fn pass(&self, mut request: Request) -> Result<Response, ApiError> {
         // A request without a version gets the engine's newest one.
-        if let Some(version) = request.extensions().get::<Asked>().map(|asked| asked.0) {
-            let version = version.min(self.version().await.unwrap_or(NEWEST)).max(OLDEST);
-            let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
-            let uri: Uri = format!("/v{version}{path}")
-                .parse()
-                .map_err(|error: http::uri::InvalidUri| ApiError::bad_request(error.to_string()))?;
-            *request.uri_mut() = uri;
+        if let Some(&Asked(asked)) = request.extensions().get() {
+            let version = timeout(ANSWER_TIME_MAX, self.nearest_version(asked)).await;
+            let versioned =
+                format!("/v{}{}", version.ok().flatten().unwrap_or(asked), request.uri().path());
+            path::set(&mut request, &versioned)
+                .map_err(|error| ApiError::bad_request(error.to_string()))?;
         }
-        let taken_over = request
-            .extensions_mut()
-            .remove::<hyper::upgrade::OnUpgrade>()
-            .filter(|_| request.headers().contains_key(http::header::UPGRADE));
+        // hyper hands out the raw connection to the engine only after an upgrade.
+        let adds_upgrade = hijacks(&request) && !request.headers().contains_key(UPGRADE);
+        if adds_upgrade {
+            request.headers_mut().insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+            request.headers_mut().insert(UPGRADE, HeaderValue::from_static("tcp"));
+        }
         let mut response = self.send(request).await?;
-        if let (StatusCode::SWITCHING_PROTOCOLS, Some(client)) = (response.status(), taken_over) {
-            let engine = hyper::upgrade::on(&mut response);
-            tokio::spawn(async move {
-                let (Ok(client), Ok(engine)) = tokio::join!(client, engine) else { return };
-                sleep(HEAD_START).await;
-                let copied =
-                    copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(engine)).await;
-                if let Err(error) = copied {
-                    debug!(%error, "a connection that was taken over broke");
-                }
-            });
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            let hijacked = Hijacked(hyper::upgrade::on(&mut response));
+            response.extensions_mut().insert(hijacked);
+            if adds_upgrade {
+                *response.status_mut() = StatusCode::OK;
+                let headers = response.headers_mut();
+                headers.remove(CONNECTION);
+                headers.remove(UPGRADE);
+                headers.insert(
+                    CONTENT_TYPE,
+                    HeaderValue::from_static("application/vnd.docker.raw-stream"),
+                );
+            }
         }
-        Ok(response.map(Body::new).into_response())
+        Ok(response)
     }
 
     /// The object that the engine answers to a path.
@@ -123,25 +113,33 @@ impl Engine {
         answer.map_err(|_| self.failed("it does not answer"))?
     }
 
-    /// The newest version of the API that it has.
-    pub async fn version(&self) -> Option<ApiVersion> {
+    /// The headers of the engine's answer to a ping.
+    pub async fn ping(&self) -> Option<HeaderMap> {
         let response = timeout(ANSWER_TIME_MAX, self.send(get("/_ping"))).await.ok()?.ok()?;
-        let version = response.headers().get("api-version")?.to_str().ok()?;
-        version.strip_prefix("1.")?.parse().ok().map(ApiVersion)
+        Some(response.into_parts().0.headers)
     }
 
-    async fn send(
-        &self,
-        request: Request,
-    ) -> Result<http::Response<hyper::body::Incoming>, ApiError> {
+    /// The version closest to `asked` that the engine accepts. It is not cached, because the engine may be upgraded.
+    async fn nearest_version(&self, asked: ApiVersion) -> Option<ApiVersion> {
+        let (ping, _) = self.send(get(&format!("/v{asked}/_ping"))).await.ok()?.into_parts();
+        match ApiVersion::in_headers(&ping.headers) {
+            Some(newest) if newest < asked => return Some(newest),
+            _ if ping.status.is_success() => return Some(asked),
+            _ => {}
+        }
+        // Only this slower endpoint has the minimum.
+        let body = self.send(get("/version")).await.ok()?.into_body();
+        let body = axum::body::to_bytes(body, ANSWER_BYTES_MAX).await.ok()?;
+        let range: Value = serde_json::from_slice(&body).ok()?;
+        let bound = |name: &str| ApiVersion::reported(range[name].as_str()?);
+        Some(asked.min(bound("ApiVersion")?).max(bound("MinAPIVersion")?))
+    }
+
+    async fn send(&self, request: Request) -> Result<Response, ApiError> {
         let stream = timeout(CONNECT_TIME_MAX, UnixStream::connect(&self.socket)).await;
         let stream = stream.map_err(|_| self.failed("it takes no connection"))?;
         let stream = stream.map_err(|error| self.failed(&error.to_string()))?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(|error| self.failed(&error.to_string()))?;
-        tokio::spawn(connection.with_upgrades());
-        sender.send_request(request).await.map_err(|error| self.failed(&error.to_string()))
+        exchange(stream, request).await.map_err(|error| self.failed(&error.to_string()))
     }
 
     /// It cannot be asked.
@@ -154,6 +152,32 @@ impl Engine {
     }
 }
 
+/// Sends one request. BuildKit's gRPC needs HTTP/2; everything else uses HTTP/1.1, which every engine has.
+async fn exchange(stream: UnixStream, mut request: Request) -> hyper::Result<Response> {
+    let content_type = request.headers().get(CONTENT_TYPE);
+    let is_grpc = content_type.is_some_and(|name| name.as_bytes().starts_with(b"application/grpc"));
+    if is_grpc && request.version() == Version::HTTP_2 {
+        let (mut sender, connection) =
+            http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
+        tokio::spawn(connection);
+        return Ok(sender.send_request(request).await?.map(Body::new));
+    }
+    *request.version_mut() = Version::HTTP_11;
+    *request.uri_mut() = request.uri().path_and_query().cloned().map(Uri::from).unwrap_or_default();
+    request.headers_mut().entry(HOST).or_insert(HeaderValue::from_static("docker"));
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    tokio::spawn(connection.with_upgrades());
+    Ok(sender.send_request(request).await?.map(Body::new))
+}
+
+/// Whether the engine hijacks the connection of this request even without an `Upgrade` header.
+fn hijacks(request: &Request) -> bool {
+    let path: Vec<&str> = request.uri().path().split('/').collect();
+    request.method() == Method::POST
+        && request.version() < Version::HTTP_2
+        && matches!(path[..], [.., "exec", _, "start"] | [.., "containers", _, "attach"])
+}
+
 /// The version that a client put before the path.
 #[derive(Clone, Copy, Debug)]
 pub struct Asked(pub ApiVersion);
@@ -164,7 +188,6 @@ pub fn get(path: &str) -> Request {
     if let Ok(uri) = path.parse() {
         *request.uri_mut() = uri;
     }
-    request.headers_mut().insert(HOST, HeaderValue::from_static("docker"));
     request
 }
 

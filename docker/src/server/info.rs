@@ -27,7 +27,10 @@ use super::{
     swarm::cluster,
     system::architecture,
 };
-use crate::{backend::Backend, shapes::ClusterInfo};
+use crate::{
+    backend::{Backend, Swarm},
+    shapes::ClusterInfo,
+};
 
 /// The time that the leader has for warnings, which are only an addition.
 const WARNINGS_TIME_MAX: Duration = Duration::from_secs(1);
@@ -42,7 +45,7 @@ pub async fn info(State(context): State<Arc<Context>>) -> Result<Response, ApiEr
     info.insert("Swarm".to_owned(), swarm(&context.backend, &status).await);
     let problem = context.membership.get().and_then(Membership::problem);
     let mut problems: Vec<String> = problem.into_iter().collect();
-    if is_manager(&status) {
+    if is_manager(&status) && info["Swarm"]["Error"] == "" {
         problems.extend(full_networks(&context.backend).await);
     }
     for problem in problems {
@@ -89,7 +92,11 @@ async fn swarm(backend: &Backend, status: &GetStatusResponse) -> Value {
         "RemoteManagers": if managers.is_empty() { Value::Null } else { managers.into() },
     });
     if is_manager(status) {
-        match counts(backend).await {
+        let (swarm, no_leader) = backend.control_or_stale().await;
+        if let Some(reason) = no_leader {
+            shape["Error"] = ApiError::from(reason).to_string().into();
+        }
+        match counts(swarm).await {
             Ok((nodes, managers, cluster)) => {
                 shape["Nodes"] = nodes.into();
                 shape["Managers"] = managers.into();
@@ -102,8 +109,7 @@ async fn swarm(backend: &Backend, status: &GetStatusResponse) -> Value {
 }
 
 /// How many nodes there are, how many of them managers, and the swarm itself.
-async fn counts(backend: &Backend) -> Result<(usize, usize, Value), ApiError> {
-    let mut swarm = backend.control();
+async fn counts(mut swarm: Swarm) -> Result<(usize, usize, Value), ApiError> {
     let nodes = swarm.list_nodes(ListNodesRequest::default()).await?.into_inner().nodes;
     let managers = nodes.iter().filter(|node| node.manager_status.is_some()).count();
     let cluster = cluster(&mut swarm).await?;

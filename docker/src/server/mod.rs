@@ -6,6 +6,7 @@
 
 mod body;
 mod configs;
+mod connection;
 mod distribution;
 pub mod engine;
 pub mod error;
@@ -18,6 +19,7 @@ mod local;
 mod logs;
 mod membership;
 mod names;
+mod network_owner;
 mod networks;
 mod nodes;
 mod parameters;

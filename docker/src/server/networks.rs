@@ -24,19 +24,21 @@ use super::{
     error::ApiError,
     find::find,
     local::NO_ENGINE,
+    network_owner::{Owner, owner},
     parameters::Parameters,
     reply::Json,
     swarm_networks,
     version::ApiVersion,
 };
 use crate::{
+    backend::Swarm,
     json,
-    shapes::{Network, NetworkCreate},
+    shapes::{LOCAL_PLUGIN_LABEL, Network, NetworkCreate},
 };
 
 const FILTERS: [&str; 7] = ["dangling", "driver", "id", "label", "name", "scope", "type"];
-/// Drivers of networks that one engine has for itself; no name stands for a bridge.
-const LOCAL_DRIVERS: [&str; 6] = ["", "bridge", "host", "null", "macvlan", "ipvlan"];
+/// The first version in which an inspected network has its `Status`.
+const STATUS_SINCE: ApiVersion = ApiVersion(52);
 
 pub fn routes() -> Router<Arc<Context>> {
     Router::new()
@@ -44,6 +46,15 @@ pub fn routes() -> Router<Arc<Context>> {
         .route("/networks/create", post(create))
         .route("/networks/prune", post(prune))
         .route("/networks/{id}", get(inspect).delete(remove))
+}
+
+/// The swarm, for lookups. Local work includes such lookups, so with an engine they do not wait for a quorum.
+async fn lookup(context: &Context) -> Result<Swarm, ApiError> {
+    let swarm = context.swarm().await?;
+    Ok(match context.engine {
+        Some(_) => context.backend.control_or_stale().await.0,
+        None => swarm,
+    })
 }
 
 async fn list(
@@ -56,7 +67,7 @@ async fn list(
         Some(engine) => Some(engine.ask(request).await?),
         None => None,
     };
-    let found = match context.swarm().await {
+    let found = match lookup(&context).await {
         Ok(mut swarm) => swarm_networks::list(&mut swarm, &parameters.filters(&FILTERS)?).await?,
         // An engine has networks without a swarm too.
         Err(_) if local.is_some() => Vec::new(),
@@ -84,23 +95,31 @@ async fn inspect(
     parameters: Parameters,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let mut unknown = None;
-    if let Some(engine) = &context.engine {
-        match engine.ask(request).await {
-            Ok(network) => return Ok(Json(network).into_response()),
-            Err(error) => unknown = Some(error),
-        }
-    }
-    let mut swarm = match (context.swarm().await, unknown) {
-        (Ok(swarm), _) => swarm,
-        (Err(_), Some(unknown)) => return Err(unknown),
-        (Err(error), None) => return Err(error),
+    let local = match &context.engine {
+        Some(engine) => Some(engine.ask(request).await),
+        None => None,
     };
-    if !matches!(parameters.get("scope"), "" | "swarm") {
-        return Err(ApiError::not_found(format!("network {id} not found")));
+    let mut network = match local {
+        Some(Ok(network)) => network,
+        unknown => {
+            let of_engine = unknown.and_then(Result::err);
+            let mut swarm = lookup(&context).await.map_err(|error| of_engine.unwrap_or(error))?;
+            if !matches!(parameters.get("scope"), "" | "swarm") {
+                return Err(ApiError::not_found(format!("network {id} not found")));
+            }
+            json!(shape(&find(&mut swarm, &id).await?, version))
+        }
+    };
+    // The engine counts only the addresses of its own containers.
+    if version >= STATUS_SINCE
+        && network["Scope"] == "swarm"
+        && let Some(id) = network["Id"].as_str()
+        && let Ok(mut swarm) = lookup(&context).await
+        && let Some(status) = swarm_networks::status(&mut swarm, id).await
+    {
+        network["Status"] = status;
     }
-    let network = find::<swarmkit::Network>(&mut swarm, &id).await?;
-    Ok(Json(shape(&network, version)).into_response())
+    Ok(Json(network).into_response())
 }
 
 async fn create(
@@ -108,24 +127,26 @@ async fn create(
     parts: Parts,
     Sent(body): Sent,
 ) -> Result<Response, ApiError> {
-    let asked: NetworkCreate = json::read(&body)?;
+    let mut asked: NetworkCreate = json::read(&body)?;
     if asked.name.trim().is_empty() {
         return Err(ApiError::bad_request("invalid name: name is empty"));
     }
-    let swarm = context.swarm().await;
-    let is_local = LOCAL_DRIVERS.contains(&&*asked.driver) && asked.scope != "swarm";
-    if is_local && !asked.ingress {
+    let owner = owner(&asked, context.engine.as_ref()).await?;
+    if owner == Owner::Engine {
         let Some(engine) = &context.engine else {
             return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, NO_ENGINE));
         };
-        if let Ok(mut swarm) = swarm
+        if let Ok(mut swarm) = lookup(&context).await
             && swarm_networks::has(&mut swarm, &asked.name).await?
         {
             return Err(swarm_networks::taken(&asked.name));
         }
         return engine.pass(Request::from_parts(parts, Body::from(body))).await;
     }
-    let mut swarm = swarm?;
+    if owner == Owner::SwarmWithLocalPlugin {
+        asked.labels.to_mut().insert(LOCAL_PLUGIN_LABEL.to_owned(), String::new());
+    }
+    let mut swarm = context.swarm().await?;
     // Of the swarm's networks only the manager knows which there are: the engine may still have one that was removed.
     let is_taken = |network: Value| network["Name"] == *asked.name && network["Scope"] == "local";
     if let Some(engine) = &context.engine
@@ -152,7 +173,8 @@ async fn remove(
             return engine.pass(request).await;
         }
     }
-    swarm_networks::remove(&mut swarm?, &id).await?;
+    let network: swarmkit::Network = find(&mut lookup(&context).await?, &id).await?;
+    swarm_networks::remove(&mut swarm?, network.id).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
@@ -169,6 +191,10 @@ async fn prune(
     request: Request,
 ) -> Result<Response, ApiError> {
     let mut removed = match context.swarm().await {
+        // Without a quorum, only local networks can be removed.
+        Ok(_) if context.engine.is_some() && context.backend.check_leader().await.is_err() => {
+            Vec::new()
+        }
         Ok(mut swarm) => {
             let filters = parameters.filters(&["label", "label!", "until"])?;
             swarm_networks::prune(&mut swarm, &filters).await?

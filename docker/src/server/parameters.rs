@@ -70,9 +70,14 @@ impl Parameters {
         })
     }
 
+    /// The filters, whatever their names.
+    pub fn any_filters(&self) -> Result<Filters, ApiError> {
+        Filters::parse(self.get("filters"))
+    }
+
     /// The filters, if each of them is among `known`.
     pub fn filters(&self, known: &[&str]) -> Result<Filters, ApiError> {
-        let filters = Filters::parse(self.get("filters"))?;
+        let filters = self.any_filters()?;
         match filters.0.keys().find(|name| !known.contains(&name.as_str())) {
             Some(name) => Err(ApiError::bad_request(format!("invalid filter '{name}'"))),
             None => Ok(filters),
@@ -115,6 +120,21 @@ impl Filters {
     /// The values for a name.
     pub fn values(&self, name: &str) -> Vec<String> {
         self.0.get(name).into_iter().flatten().cloned().collect()
+    }
+
+    /// Whether the filter is absent, or one of its values matches.
+    pub fn allows(&self, name: &str, matches: impl Fn(&str) -> bool) -> bool {
+        self.0
+            .get(name)
+            .is_none_or(|values| values.is_empty() || values.iter().any(|value| matches(value)))
+    }
+
+    /// Whether `labels` has every `KEY` and `KEY=VALUE` of the filter.
+    pub fn all_labels_in(&self, name: &str, labels: &BTreeMap<String, String>) -> bool {
+        self.0.get(name).into_iter().flatten().all(|label| match label.split_once('=') {
+            Some((key, value)) => labels.get(key).is_some_and(|own| own == value),
+            None => labels.contains_key(label),
+        })
     }
 
     /// The values for a name that are words for numbers, in any letter case. Empty ones are ignored.

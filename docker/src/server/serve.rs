@@ -1,76 +1,90 @@
-//! Serves connections, whatever they come in by.
+//! Accepts connections, and ends them gracefully at shutdown.
 
-use std::{convert::Infallible, pin::pin, time::Duration};
-
-use axum::{extract::Request, response::Response, serve::Listener};
-use hyper::server::conn::http1;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    task::JoinSet,
-    time::timeout,
+use std::{
+    convert::Infallible,
+    fmt::Display,
+    pin::{Pin, pin},
+    time::Duration,
 };
+
+use axum::{body::Body, extract::Request, response::Response, serve::Listener};
+use hyper::{body::Incoming, server::conn::http1, service::service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::{task::JoinSet, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use super::Server;
+use super::{Server, connection};
 
 /// Connections at once; further ones wait.
 const CONNECTIONS_MAX: usize = 1024;
-/// The time that a client has for the head of a request, also when it asks nothing more.
-const HEAD_TIME_MAX: Duration = Duration::from_secs(300);
-/// The time that calls under way have when the daemon stops.
-const STOP_TIME_MAX: Duration = Duration::from_secs(5);
+/// The time that a client has for the head of a request. It also limits idle connections.
+pub(super) const HEAD_TIMEOUT: Duration = Duration::from_secs(300);
+/// The time that requests in progress have when the daemon stops.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Serves Docker's Engine API to the connections of a listener until `shutdown`, and lets calls under way end.
+/// Serves Docker's Engine API to the connections of a listener until `shutdown`, and lets requests in progress end.
 pub async fn serve(server: Server, listener: impl Listener, shutdown: CancellationToken) {
-    serve_with(move |request| server.clone().answer(request), listener, shutdown).await;
+    accept(listener, &shutdown, |io| connection::serve(server.clone(), io, shutdown.clone())).await;
 }
 
-/// Like [`serve`], with the answers of another server.
-pub async fn serve_with<A, F>(answer: A, mut listener: impl Listener, shutdown: CancellationToken)
+/// Like [`serve`], for a plain HTTP/1 server.
+pub async fn serve_with<A, F>(answer: A, listener: impl Listener, shutdown: CancellationToken)
 where
     A: Fn(Request) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Result<Response, Infallible>> + Send + 'static,
+{
+    accept(listener, &shutdown, |io| {
+        let (answer, shutdown) = (answer.clone(), shutdown.clone());
+        let service = service_fn(move |request: Request<Incoming>| answer(request.map(Body::new)));
+        let connection =
+            http1_builder().serve_connection(TokioIo::new(io), service).with_upgrades();
+        async move { until_shutdown(pin!(connection), |c| c.graceful_shutdown(), &shutdown).await }
+    })
+    .await;
+}
+
+async fn accept<L, F, E>(mut listener: L, shutdown: &CancellationToken, serve: impl Fn(L::Io) -> F)
+where
+    L: Listener,
+    F: Future<Output = Result<(), E>> + Send + 'static,
+    E: Display,
 {
     let mut connections = JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
         let is_full = connections.len() >= CONNECTIONS_MAX;
-        let stream = tokio::select! {
-            (stream, _) = listener.accept(), if !is_full => stream,
+        let connection = tokio::select! {
+            (io, _) = listener.accept(), if !is_full => serve(io),
             _ = connections.join_next(), if is_full => continue,
             () = shutdown.cancelled() => break,
         };
-        connections.spawn(connection(answer.clone(), stream, shutdown.clone()));
+        connections.spawn(async move {
+            if let Err(error) = connection.await {
+                debug!(%error, "a connection broke");
+            }
+        });
     }
     while connections.join_next().await.is_some() {}
 }
 
-async fn connection<A, F, S>(answer: A, stream: S, shutdown: CancellationToken)
-where
-    A: Fn(Request) -> F,
-    F: Future<Output = Result<Response, Infallible>>,
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    let service =
-        hyper::service::service_fn(move |request: http::Request<hyper::body::Incoming>| {
-            answer(request.map(axum::body::Body::new))
-        });
-    let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_TIME_MAX)
-        .serve_connection(TokioIo::new(stream), service)
-        .with_upgrades();
-    let mut connection = pin!(connection);
-    let ended = tokio::select! {
+pub(super) fn http1_builder() -> http1::Builder {
+    let mut builder = http1::Builder::new();
+    builder.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
+    builder
+}
+
+/// Drives a connection to its end. At `shutdown`, `stop` tells it to accept no more requests.
+pub(super) async fn until_shutdown<C: Future<Output = hyper::Result<()>>>(
+    mut connection: Pin<&mut C>,
+    stop: fn(Pin<&mut C>),
+    shutdown: &CancellationToken,
+) -> hyper::Result<()> {
+    tokio::select! {
         ended = connection.as_mut() => ended,
         () = shutdown.cancelled() => {
-            connection.as_mut().graceful_shutdown();
-            timeout(STOP_TIME_MAX, connection).await.unwrap_or(Ok(()))
+            stop(connection.as_mut());
+            timeout(STOP_TIMEOUT, connection).await.unwrap_or(Ok(()))
         }
-    };
-    if let Err(error) = ended {
-        debug!(%error, "a connection broke");
     }
 }

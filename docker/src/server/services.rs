@@ -196,7 +196,8 @@ async fn update(
     let mut swarm = context.swarm().await?;
     swarm_networks::take_ids(&mut swarm, &mut asked).await?;
     let service = find::<swarmkit::Service>(&mut swarm, &id).await?;
-    let mut spec = asked.replacing(service.spec.as_ref().unwrap_or(&Default::default()))?;
+    let mut spec =
+        asked.replacing_for_version(service.spec.as_ref().unwrap_or(&Default::default()), api.0)?;
     let mut task = Interned::into_message(spec.task.take().unwrap_or_default());
     let options = match pull::options(&headers) {
         None => pull::kept_options(&service, parameters.get("registryAuthFrom"))?,

@@ -70,7 +70,10 @@ async fn inspect(State(context): State<Arc<Context>>) -> Result<Response, ApiErr
 }
 
 async fn init(State(context): State<Arc<Context>>, Sent(body): Sent) -> Result<Response, ApiError> {
-    let request: InitRequest = json::read(&body)?;
+    let mut request: InitRequest = json::read(&body)?;
+    // Outside a swarm there is nothing to recover, and the stock engine initializes a new one.
+    request.force_new_cluster &=
+        state::status(&context.backend).await?.state() != DaemonState::Inactive;
     if !request.force_new_cluster {
         refuse_member(&context).await?;
     }

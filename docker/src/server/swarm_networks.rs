@@ -1,20 +1,20 @@
 //! The networks of the swarm.
 
-use std::{
-    collections::BTreeMap,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::time::SystemTime;
 
 use http::StatusCode;
-use skep_input::duration::duration;
+use regex_lite::RegexBuilder;
+use serde_json::Value;
 use skep_proto::{
-    network::PREDEFINED_LABEL,
+    network::{PREDEFINED_LABEL, is_ingress},
+    network_status,
+    prost_types::Timestamp,
     swarmkit::{
-        self, CreateNetworkRequest, ListNetworksRequest, RemoveNetworkRequest,
+        self, CreateNetworkRequest, GetNetworkRequest, ListNetworksRequest, RemoveNetworkRequest,
         list_networks_request::Filters as Asked,
     },
 };
-use tonic::Code;
+use tonic::{Code, Status};
 
 use super::{
     error::ApiError,
@@ -23,11 +23,12 @@ use super::{
 };
 use crate::{
     backend::Swarm,
-    shapes::{NetworkCreate, ServiceSpec},
+    shapes::{NetworkCreate, ServiceSpec, network_status_of},
+    time_arg,
 };
 
-/// Networks that every engine has by itself.
-const PREDEFINED: [&str; 4] = ["bridge", "host", "none", "ingress"];
+/// Memory for one compiled filter. Names have at most 63 characters.
+const REGEX_BYTES_MAX: usize = 32 << 10;
 
 /// The networks that filters leave.
 pub async fn list(
@@ -38,20 +39,24 @@ pub async fn list(
     let asked = Asked { labels: filters.labels("label"), ..Default::default() };
     let request = ListNetworksRequest { filters: Some(asked), appdata: None };
     let mut found = swarm.list_networks(request).await?.into_inner().networks;
-    let fits = |name: &str, fits: &dyn Fn(&str) -> bool| {
-        let values = filters.values(name);
-        values.is_empty() || values.iter().any(|value| fits(value))
-    };
+    let [has_id, has_name] = ["id", "name"].map(|filter| matcher(filters.values(filter)));
     found.retain(|network| {
-        let name = name(network);
         is_wanted
             && !is_stand_in(network)
-            && fits("id", &|part| network.id.contains(part))
-            && fits("name", &|part| name.contains(part))
-            && fits("scope", &|scope| scope == "swarm")
-            && fits("driver", &|driver| driver == self::driver(network))
+            && has_id(&network.id)
+            && has_name(name(network))
+            && filters.allows("scope", |scope| scope == "swarm")
+            && filters.allows("driver", |asked| asked == driver(network))
     });
     Ok(found)
+}
+
+/// Matches any of these regular expressions, or everything if there are none. Invalid ones match nothing.
+fn matcher(patterns: Vec<String>) -> impl Fn(&str) -> bool {
+    let compile =
+        |pattern: &String| RegexBuilder::new(pattern).size_limit(REGEX_BYTES_MAX).build().ok();
+    let compiled: Vec<_> = patterns.iter().filter_map(compile).collect();
+    move |text| patterns.is_empty() || compiled.iter().any(|regex| regex.is_match(text))
 }
 
 /// Whether the filters `type` and `dangling` leave networks of the swarm. As in the stock engine, all of them are `custom`
@@ -103,30 +108,32 @@ pub fn taken(name: &str) -> ApiError {
     ApiError::new(StatusCode::CONFLICT, format!("network with name {name} already exists"))
 }
 
-/// Removes the one that a client names.
-pub async fn remove(swarm: &mut Swarm, given: &str) -> Result<(), ApiError> {
-    let network = find::<swarmkit::Network>(swarm, given).await?;
-    let request = RemoveNetworkRequest { network_id: network.id, ..Default::default() };
-    swarm.remove_network(request).await?;
-    Ok(())
+/// How many addresses of a network are in use, if the managers report it.
+pub async fn status(swarm: &mut Swarm, id: &str) -> Option<Value> {
+    let appdata = Some(network_status::question());
+    let request = GetNetworkRequest { network_id: id.to_owned(), appdata, ..Default::default() };
+    network_status_of(&swarm.get_network(request).await.ok()?.into_inner().network?)
 }
 
-/// Removes those that nobody uses, and gives their names.
+/// Removes a network.
+pub async fn remove(swarm: &mut Swarm, network_id: String) -> Result<(), Status> {
+    swarm.remove_network(RemoveNetworkRequest { network_id, ..Default::default() }).await.map(drop)
+}
+
+/// Removes unused networks except the ingress network, and returns their names.
 pub async fn prune(swarm: &mut Swarm, filters: &Filters) -> Result<Vec<String>, ApiError> {
-    let until = filters.values("until");
-    let until = until.first().map(|text| created_until(text, SystemTime::now())).transpose()?;
-    let kept = filters.labels("label!");
+    let until = created_until(filters)?;
     let mut removed = Vec::new();
     for network in list(swarm, filters).await? {
         let name = name(&network).to_owned();
         let created = network.meta.unwrap_or_default().created_at.unwrap_or_default();
-        let is_young = until.is_some_and(|until| created.seconds > until);
-        if PREDEFINED.contains(&name.as_str()) || is_young || has_label(&network, &kept) {
+        let is_young = until
+            .is_some_and(|until| (created.seconds, created.nanos) > (until.seconds, until.nanos));
+        if is_ingress(&network) || is_young || is_excluded(&network, filters) {
             continue;
         }
-        let request = RemoveNetworkRequest { network_id: network.id, ..Default::default() };
-        match swarm.remove_network(request).await {
-            Ok(_) => removed.push(name),
+        match remove(swarm, network.id).await {
+            Ok(()) => removed.push(name),
             // In use, or gone already.
             Err(status) if matches!(status.code(), Code::FailedPrecondition | Code::NotFound) => {}
             Err(status) => return Err(status.into()),
@@ -135,29 +142,25 @@ pub async fn prune(swarm: &mut Swarm, filters: &Filters) -> Result<Vec<String>, 
     Ok(removed)
 }
 
-/// The time of a filter, in Unix seconds: an age such as `1h30m`, or Unix seconds.
-fn created_until(text: &str, now: SystemTime) -> Result<i64, ApiError> {
-    let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let time = match duration(text) {
-        Ok(age) => i64::try_from(now.saturating_sub(age).as_secs()).ok(),
-        Err(_) => text.parse().ok(),
-    };
-    time.ok_or_else(|| {
-        ApiError::bad_request(format!(
-            "invalid filter 'until={text}': write an age such as 1h30m, or seconds since 1970"
-        ))
-    })
+/// The time of the `until` filter.
+fn created_until(filters: &Filters) -> Result<Option<Timestamp>, ApiError> {
+    match filters.values("until").as_slice() {
+        [] => Ok(None),
+        [text] => match time_arg::parse(text) {
+            Ok(time) => Ok(Some(time.timestamp(SystemTime::now()))),
+            Err(advice) => {
+                Err(ApiError::bad_request(format!("invalid filter 'until={text}': {advice}")))
+            }
+        },
+        _ => Err(ApiError::bad_request("more than one until filter specified")),
+    }
 }
 
-/// Whether it has one of these labels; one without a value stands for any value.
-fn has_label(network: &swarmkit::Network, labels: &BTreeMap<String, String>) -> bool {
+/// Whether the network has all labels of the `label!` filter.
+fn is_excluded(network: &swarmkit::Network, filters: &Filters) -> bool {
     let annotations = network.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
-    annotations.is_some_and(|annotations| {
-        let is_there = |(key, value): (&String, &String)| {
-            annotations.labels.get(key).is_some_and(|own| value.is_empty() || own == value)
-        };
-        labels.iter().any(is_there)
-    })
+    !filters.values("label!").is_empty()
+        && annotations.is_some_and(|a| filters.all_labels_in("label!", &a.labels))
 }
 
 /// Clients name networks; the managers know them by their ids.
@@ -182,24 +185,4 @@ fn name(network: &swarmkit::Network) -> &str {
 fn driver(network: &swarmkit::Network) -> &str {
     let asked = network.spec.as_ref().and_then(|spec| spec.driver_config.as_ref());
     network.driver_state.as_ref().or(asked).map_or("", |driver| &driver.name)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-
-    #[test]
-    fn old_networks_are_told_by_age_or_time() {
-        let now = UNIX_EPOCH + Duration::from_secs(10_000);
-        for (text, expected) in
-            [("1h30m", 4_600), ("1.5h", 4_600), ("10s", 9_990), ("0s", 10_000), ("77", 77)]
-        {
-            assert_eq!(created_until(text, now).unwrap(), expected, "{text}");
-        }
-        for text in ["", "h", "1x", "yesterday", "é", "99999999999999999999h"] {
-            assert!(created_until(text, now).is_err(), "{text}");
-        }
-    }
 }

@@ -7,15 +7,14 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use http::{HeaderName, HeaderValue, header};
-use serde_json::json;
+use serde_json::{Value, json};
 use skep_proto::skep::DaemonState;
 
 use super::{
     Context,
-    error::ApiError,
     reply::Json,
     state,
-    version::{NEWEST, OLDEST},
+    version::{ApiVersion, NEWEST, OLDEST},
 };
 
 /// The first thing that every client asks. It says in a header what this node is in its swarm.
@@ -36,24 +35,36 @@ pub async fn ping(State(context): State<Arc<Context>>) -> Response {
         (header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8")),
     ];
     let mut response = (headers, "OK").into_response();
-    // Clients speak the version that both sides of a pair know.
     if let Some(engine) = &context.engine
-        && let Some(version) = engine.version().await
-        && let Ok(value) = HeaderValue::from_str(&version.min(NEWEST).to_string())
+        && let Some(mut of_engine) = engine.ping().await
     {
-        response.headers_mut().insert(HeaderName::from_static("api-version"), value);
+        for name in ["api-version", "builder-version", "docker-experimental"] {
+            if let Some(value) = of_engine.remove(name) {
+                response.headers_mut().insert(name, value);
+            }
+        }
     }
     response
 }
 
-/// `docker version`.
-pub async fn version(State(context): State<Arc<Context>>) -> Result<Response, ApiError> {
-    if let Some(engine) = &context.engine {
-        return Ok(Json(engine.get_json("/version").await?).into_response());
+/// `docker version`. Clients negotiate with it, so it also answers while the engine is down.
+pub async fn version(State(context): State<Arc<Context>>) -> Json<Value> {
+    if let Some(engine) = &context.engine
+        && let Ok(version) = engine.get_json("/version").await
+    {
+        let mut version = Value::Object(version);
+        set_accepted_range(&mut version);
+        let components = version.get_mut("Components").and_then(Value::as_array_mut);
+        components
+            .into_iter()
+            .flatten()
+            .filter_map(|c| c.get_mut("Details"))
+            .for_each(set_accepted_range);
+        return Json(version);
     }
     let own = env!("CARGO_PKG_VERSION");
     let api = (NEWEST.to_string(), OLDEST.to_string());
-    Ok(Json(json!({
+    Json(json!({
         "Platform": { "Name": "Skep" },
         "Components": [{
             "Name": "Engine",
@@ -66,7 +77,15 @@ pub async fn version(State(context): State<Arc<Context>>) -> Result<Response, Ap
         "Os": "linux",
         "Arch": architecture(),
     }))
-    .into_response())
+}
+
+/// Replaces the engine's range of API versions with the range that the pair accepts.
+fn set_accepted_range(fields: &mut Value) {
+    if let Some(newest) = fields["ApiVersion"].as_str() {
+        let newest = ApiVersion::reported(newest).map_or(NEWEST, |version| version.min(NEWEST));
+        fields["ApiVersion"] = newest.to_string().into();
+        fields["MinAPIVersion"] = OLDEST.to_string().into();
+    }
 }
 
 /// This machine's architecture, in Go's words.

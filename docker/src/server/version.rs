@@ -3,6 +3,7 @@
 use std::fmt;
 
 use axum::extract::Request;
+use http::HeaderMap;
 
 use super::{engine::Asked, error::ApiError, path};
 
@@ -11,7 +12,7 @@ use super::{engine::Asked, error::ApiError, path};
 pub struct ApiVersion(pub u32);
 
 /// The newest version that is answered, and the one of paths without a version.
-pub const NEWEST: ApiVersion = ApiVersion(50);
+pub const NEWEST: ApiVersion = ApiVersion(56);
 /// The oldest version that is answered.
 pub const OLDEST: ApiVersion = ApiVersion(24);
 
@@ -19,6 +20,16 @@ pub const OLDEST: ApiVersion = ApiVersion(24);
 pub const TEMPLATES_SINCE: ApiVersion = ApiVersion(37);
 
 impl ApiVersion {
+    /// Parses a version that an engine reports.
+    pub fn reported(text: &str) -> Option<ApiVersion> {
+        text.strip_prefix("1.")?.parse().ok().map(ApiVersion)
+    }
+
+    /// The newest version of the engine that sent these headers.
+    pub fn in_headers(headers: &HeaderMap) -> Option<ApiVersion> {
+        ApiVersion::reported(headers.get("api-version")?.to_str().ok()?)
+    }
+
     /// Refuses templates of secrets and configs where clients cannot know them.
     pub fn refuse_old_templating(self, what: &str) -> Result<(), ApiError> {
         if self >= TEMPLATES_SINCE {
@@ -66,7 +77,7 @@ fn parse(text: &str) -> Result<ApiVersion, ApiError> {
         (None | Some(0), _) => ApiVersion(0),
         _ => ApiVersion(u32::MAX),
     };
-    // 1.50.1 is newer than 1.50.
+    // 1.56.1 is newer than 1.56.
     if version > NEWEST || version == NEWEST && numbers.any(|number| number > 0) {
         return Err(ApiError::bad_request(format!(
             "client version {text} is too new. Maximum supported API version is {NEWEST}"
@@ -110,11 +121,11 @@ mod tests {
     fn versions_out_of_range_are_refused_by_name() {
         assert_eq!(
             taken("/v1.99/info").unwrap_err(),
-            "client version 1.99 is too new. Maximum supported API version is 1.50"
+            "client version 1.99 is too new. Maximum supported API version is 1.56"
         );
         assert!(taken("/v1.10/info").unwrap_err().starts_with("client version 1.10 is too old."));
         assert!(taken("/v99999999999999.1/info").is_err());
-        assert!(taken("/v1.50.1/info").unwrap_err().contains("1.50.1 is too new"));
+        assert!(taken("/v1.56.1/info").unwrap_err().contains("1.56.1 is too new"));
         assert_eq!(taken("/v1.41.1/info").unwrap().1, ApiVersion(41));
     }
 }

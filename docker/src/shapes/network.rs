@@ -12,6 +12,9 @@ use super::{
     Driver, Empty, Meta, Pairs, Text, annotated, annotations, is_empty, pairs, time::Time,
 };
 
+/// Marks a new network whose driver is a plugin with local scope. Managers have no plugins to ask. The label is not stored.
+pub const LOCAL_PLUGIN_LABEL: &str = "skep.network.local-plugin";
+
 const SCOPE: &str = "swarm";
 /// The driver of addresses that engines have built in.
 const IPAM_DRIVER: &str = "default";

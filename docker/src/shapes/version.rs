@@ -1,6 +1,11 @@
 //! Differences between versions of the API.
 
-use super::{ContainerSpec, Mount, Node, Service, ServiceSpec, Task, TaskSpec};
+use skep_proto::swarmkit;
+
+use super::{ContainerSpec, Mount, Node, Service, ServiceSpec, SpecError, Task, TaskSpec};
+
+/// The first minor version with `SwapBytes` and `MemorySwappiness`.
+const SWAP_SINCE: u32 = 52;
 
 impl Service<'_> {
     /// Drops what version `1.minor` of the API does not have.
@@ -46,13 +51,40 @@ impl ServiceSpec<'_> {
         }
         self.task_template.for_version(minor);
     }
+
+    /// Like [`replacing`](Self::replacing), for a client that was shown `stored` in version `1.minor`. A task template that it
+    /// left unchanged keeps all newer settings. A changed one keeps the swap settings, as with a stock engine.
+    pub fn replacing_for_version(
+        self,
+        stored: &swarmkit::ServiceSpec,
+        minor: u32,
+    ) -> Result<swarmkit::ServiceSpec, SpecError> {
+        let mut spec = self.replacing(stored)?;
+        let [sent, shown] = [&spec, stored].map(|spec| {
+            let mut template = ServiceSpec::from(spec).task_template;
+            template.for_version(minor);
+            template
+        });
+        if sent == shown {
+            spec.task.clone_from(&stored.task);
+        } else if minor < SWAP_SINCE
+            && let Some(old) = stored.task.as_ref().and_then(|task| task.resources.as_ref())
+            && let Some(new) = spec.task.as_mut().and_then(|task| task.resources.as_mut())
+        {
+            let has_memory_limit =
+                new.limits.as_ref().is_some_and(|limits| limits.memory_bytes > 0);
+            new.swap_bytes = old.swap_bytes.filter(|_| has_memory_limit);
+            new.memory_swappiness = old.memory_swappiness;
+        }
+        Ok(spec)
+    }
 }
 
 impl TaskSpec<'_> {
     /// Drops what version `1.minor` of the API does not have.
     pub fn for_version(&mut self, minor: u32) {
         if let Some(resources) = &mut self.resources {
-            if minor < 52 {
+            if minor < SWAP_SINCE {
                 resources.swap_bytes = None;
                 resources.memory_swappiness = None;
             }

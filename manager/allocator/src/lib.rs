@@ -52,7 +52,7 @@ use blocked::{BlockedItems, Generation};
 pub use cache::AllocationCache;
 use dirty::Dirty;
 pub use endpoint::with_static_ports;
-pub use network::engine_load_balancer_address;
+pub use network::{engine_load_balancer_address, with_local_plugin};
 pub use nodes::{network_without_address, overlays};
 use pass::{AllocationPass, Item, PassOutcome, WorkItem};
 pub use room::{NetworkRoom, REPLACE_INGRESS};

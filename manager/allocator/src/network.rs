@@ -44,9 +44,14 @@ impl Kind<'_> {
         let name = network.driver_state.as_ref().or(asked).map_or("", |driver| &driver.name);
         let predefined =
             || network.annotations().is_some_and(|a| a.labels.contains_key(PREDEFINED_LABEL));
+        // Managers allocate at least one subnet, unless the driver is node-local.
+        let has_no_subnets = network.driver_state.is_some()
+            && network.ipam.as_ref().is_some_and(|ipam| ipam.configs.is_empty());
         match name {
             "" | OVERLAY => Kind::Overlay,
-            name if NODE_LOCAL_DRIVERS.contains(&name) || predefined() => Kind::Local(name),
+            name if NODE_LOCAL_DRIVERS.contains(&name) || has_no_subnets || predefined() => {
+                Kind::Local(name)
+            }
             name => Kind::Unknown(name),
         }
     }
@@ -78,20 +83,30 @@ pub(super) fn allocated(
 ) -> Result<Network, BlockReason> {
     match Kind::of(network) {
         Kind::Overlay => overlay(allocations, id, network),
-        Kind::Local(driver) => {
-            let driver_state = Driver { name: driver.to_owned(), ..Default::default() };
-            // Engines expect an IPAM driver, even an empty one.
-            let ipam = IpamOptions { driver: Some(Driver::default()), configs: Vec::new() };
-            Ok(Network {
-                driver_state: network.driver_state.clone().or(Some(driver_state)),
-                ipam: network.ipam.clone().or(Some(ipam)),
-                ..network.clone()
-            })
-        }
+        Kind::Local(driver) => Ok(node_local(network, driver)),
         Kind::Unknown(driver) => Err(BlockReason::UnknownDriver {
             network: name(network).into_owned(),
             driver: driver.to_owned(),
         }),
+    }
+}
+
+/// Allocates a new network whose driver is known to be a node-local plugin. Built-in drivers are left to the allocator.
+pub fn with_local_plugin(network: Network) -> Network {
+    match Kind::of(&network) {
+        Kind::Unknown(driver) => node_local(&network, driver),
+        Kind::Overlay | Kind::Local(_) => network,
+    }
+}
+
+fn node_local(network: &Network, driver: &str) -> Network {
+    let driver_state = Driver { name: driver.to_owned(), ..Default::default() };
+    // Engines expect an IPAM driver, even an empty one.
+    let ipam = IpamOptions { driver: Some(Driver::default()), configs: Vec::new() };
+    Network {
+        driver_state: network.driver_state.clone().or(Some(driver_state)),
+        ipam: network.ipam.clone().or(Some(ipam)),
+        ..network.clone()
     }
 }
 

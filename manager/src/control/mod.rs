@@ -76,9 +76,14 @@ impl ControlService {
         ControlService { store, group, ca, rng: Arc::new(Mutex::new(Box::new(rng))), queries }
     }
 
+    /// The same service without read barriers. It reads on any manager and without a quorum, but may miss recent writes.
+    pub fn stale(&self) -> ControlService {
+        ControlService { queries: self.queries.stale(), ..self.clone() }
+    }
+
     /// A view that holds every write acknowledged before the call.
     async fn read(&self) -> Result<View, ControlError> {
-        self.group.read_barrier().await?;
+        self.queries.read_barrier().await?;
         Ok(self.store.view())
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use skep_docker::shapes::LOCAL_PLUGIN_LABEL;
 use skep_objects::{
     network::{PREDEFINED_LABEL, ingress, is_ingress},
     service::spec_needs_ingress,
@@ -77,7 +78,12 @@ pub(super) async fn create(
     request: CreateNetworkRequest,
 ) -> Result<CreateNetworkResponse, ControlError> {
     let spec = validate::network_spec(&request.spec)?;
-    let network = Network { id: control.new_id(), spec: Some(spec.clone()), ..Default::default() };
+    let mut network =
+        Network { id: control.new_id(), spec: Some(spec.clone()), ..Default::default() };
+    let annotations = network.spec.as_mut().and_then(|spec| spec.annotations.as_mut());
+    if annotations.is_some_and(|a| a.labels.remove(LOCAL_PLUGIN_LABEL).is_some()) {
+        network = skep_allocator::with_local_plugin(network);
+    }
     let network = control
         .write(|tx| {
             if let (true, Some(present)) = (spec.ingress, ingress(tx)) {

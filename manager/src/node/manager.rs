@@ -105,6 +105,7 @@ pub struct Manager {
     raft: NodeHandle,
     store: Store,
     control: Arc<ControlService>,
+    stale_control: Arc<ControlService>,
     admin: RaftAdminService,
     backups: BackupSource,
     local: Gateway<Routes>,
@@ -235,6 +236,11 @@ impl Manager {
     /// The Control service, if this manager leads. It is for reads of this machine's operator: nobody checks the caller.
     pub fn leading_control(&self) -> Option<Arc<ControlService>> {
         self.leads().then(|| self.control.clone())
+    }
+
+    /// Like [`leading_control`](Self::leading_control), for reads that may be stale. They need no leader.
+    pub fn stale_control(&self) -> Arc<ControlService> {
+        self.stale_control.clone()
     }
 
     /// Backups of the swarm as this manager has it.

@@ -31,14 +31,16 @@ pub fn fips(inventory: &Inventory) -> Vec<Finding> {
     vec![Finding::new("fips", Severity::Problem, what, advice)]
 }
 
-/// Networks of drivers that are plugins: new tasks on them would wait.
+/// Networks of plugins with global scope: new tasks on them would wait.
 pub fn network_drivers(inventory: &Inventory) -> Vec<Finding> {
     let is_unknown = |network: &&Network| {
         let spec = network.spec.as_ref();
         let asked = spec.and_then(|spec| spec.driver_config.as_ref());
         let labels = spec.and_then(|spec| spec.annotations.as_ref()).map(|a| &a.labels);
         let name = driver(network.driver_state.as_ref().or(asked));
+        let is_node_local = network.ipam.as_ref().is_some_and(|ipam| ipam.configs.is_empty());
         !name.is_empty()
+            && !is_node_local
             && !NETWORK_DRIVERS.contains(&name)
             && !labels.is_some_and(|labels| labels.contains_key(PREDEFINED_LABEL))
     };
@@ -159,8 +161,9 @@ mod tests {
 
     #[test]
     fn networks_of_plugins_are_found() {
-        let table: [(Network, &[&str]); 5] = [
+        let table: [(Network, &[&str]); 6] = [
             (network("", ""), &[]),
+            (Network { ipam: Some(IpamOptions::default()), ..network("local-plugin", "") }, &[]),
             (network("overlay", "default"), &[]),
             (network("macvlan", ""), &[]),
             (network("weave", ""), &["network-driver Problem: network"]),

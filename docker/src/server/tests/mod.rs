@@ -3,6 +3,8 @@
 mod described;
 mod description;
 mod manager;
+mod newest;
+mod paired;
 mod pinned;
 mod written;
 

@@ -172,6 +172,7 @@ impl Frontend {
             raft: raft.clone(),
             store: store.clone(),
             control: Arc::new(services::control(&context)),
+            stale_control: Arc::new(services::control(&context).stale()),
             admin,
             backups,
             local,

@@ -1,11 +1,10 @@
-//! Points in time on the command line, for `--since`, `--until` and filters: a date, Unix seconds, or a distance from now.
+//! Points in time as users write them, for `--since`, `--until` and filters: a date, Unix seconds, or a distance from now.
 
 use std::time::{Duration, SystemTime};
 
 use jiff::{civil::DateTime, tz::TimeZone};
+use skep_input::duration::duration;
 use skep_proto::prost_types::Timestamp;
-
-use crate::duration::duration;
 
 /// A point in time as it was typed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

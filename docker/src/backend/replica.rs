@@ -1,0 +1,63 @@
+//! Reads from this manager's own store, for requests that must be answered without a quorum.
+
+use std::{sync::Arc, time::Duration};
+
+use skep_proto::swarmkit::{ListClustersRequest, control_server::Control};
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::{Backend, Swarm};
+
+/// A leader with a quorum answers a small read within milliseconds.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The store of the manager in this process.
+pub struct Replica {
+    /// Reads without asking the leader, so results may be stale. It is the same `Arc` as long as the manager runs.
+    pub control: Arc<dyn Control>,
+    /// An error if the manager knows no leader.
+    pub leader: Result<(), Status>,
+}
+
+impl Backend {
+    /// Sets the function that returns the local replica while a manager runs in this process.
+    #[must_use]
+    pub fn with_replica(
+        self,
+        replica: impl Fn() -> Option<Replica> + Send + Sync + 'static,
+    ) -> Backend {
+        Backend { replica: Arc::new(replica), ..self }
+    }
+
+    /// The local replica, while a manager runs in this process.
+    pub(crate) fn replica(&self) -> Option<Replica> {
+        (self.replica)()
+    }
+
+    /// A backend that reads objects from the local replica, if there is one.
+    pub(crate) fn stale(&self) -> Backend {
+        let replica = self.replica.clone();
+        self.clone().with_leading(move || replica().map(|replica| replica.control))
+    }
+
+    /// Reads from the leader if it answers promptly. Otherwise reads from the local replica, and returns the reason too.
+    pub(crate) async fn control_or_stale(&self) -> (Swarm, Option<Status>) {
+        match self.check_leader().await {
+            Ok(()) => (self.control(), None),
+            Err(reason) => (self.stale().control(), Some(reason)),
+        }
+    }
+
+    /// Fails unless the local manager has a leader that answers promptly.
+    pub(crate) async fn check_leader(&self) -> Result<(), Status> {
+        let Some(Replica { leader, .. }) = self.replica() else { return Ok(()) };
+        leader?;
+        let mut swarm = self.control();
+        match timeout(LEADER_TIMEOUT, swarm.list_clusters(ListClustersRequest::default())).await {
+            Ok(answer) => answer.map(drop),
+            Err(_) => Err(Status::deadline_exceeded(
+                "the leader did not answer in time; check that more than half of the managers are online",
+            )),
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Connections that carry raw bytes after the response head, as for `docker exec` and `docker attach`.
+
+use std::{io, time::Duration};
+
+use bytes::Bytes;
+use http::response::Parts;
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use tokio::{
+    io::{AsyncWriteExt as _, copy_bidirectional},
+    time::sleep,
+};
+use tracing::debug;
+
+use super::stream::ClientStream;
+
+/// docker-py loses output that arrives together with the response head.
+const OUTPUT_DELAY: Duration = Duration::from_millis(10);
+
+/// A response extension: the engine's side of a hijacked connection.
+#[derive(Clone)]
+pub struct Hijacked(pub OnUpgrade);
+
+impl Hijacked {
+    /// Sends the response head, then copies in both directions. `input` is what was read beyond the request.
+    pub(super) async fn tunnel(self, head: Parts, input: Bytes, mut client: ClientStream) {
+        client.unread(&input);
+        let head = encode(&head);
+        let copied = async {
+            let mut engine = TokioIo::new(self.0.await.map_err(io::Error::other)?);
+            client.write_all(&head).await?;
+            client.flush().await?;
+            sleep(OUTPUT_DELAY).await;
+            copy_bidirectional(&mut client, &mut engine).await
+        };
+        if let Err(error) = copied.await {
+            debug!(%error, "a hijacked connection broke");
+        }
+    }
+}
+
+fn encode(head: &Parts) -> Vec<u8> {
+    let mut bytes = match head.status.is_informational() {
+        // Some clients match on Docker's reason phrase.
+        true => b"HTTP/1.1 101 UPGRADED\r\n".to_vec(),
+        false => format!("HTTP/1.1 {}\r\n", head.status).into_bytes(),
+    };
+    for (name, value) in &head.headers {
+        bytes.extend([name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"].concat());
+    }
+    bytes.extend(b"\r\n");
+    bytes
+}

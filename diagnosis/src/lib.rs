@@ -12,5 +12,6 @@ pub mod disk;
 pub mod finding;
 pub mod machine;
 pub mod quorum;
+pub mod socket_mounts;
 
 pub use finding::{Finding, Severity};

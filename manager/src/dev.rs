@@ -139,6 +139,7 @@ async fn member(
         availability: node_spec::Availability::Drain,
         unlock_key_file: None,
         force_new_cluster: false,
+        socket_mounts: Default::default(),
     };
     fs::create_dir_all(&dir)?;
     let control = config.control.clone();

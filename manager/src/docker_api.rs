@@ -33,6 +33,7 @@ use crate::{
     control_socket,
     daemon::{Daemon, State},
     options::{DockerAddress, DockerOptions},
+    socket_mounts::{self, Sockets},
     systemd::ActivatedSockets,
 };
 
@@ -141,6 +142,11 @@ async fn bind_addresses(
 
 /// Serves them until `shutdown`.
 pub async fn run(listeners: Listeners, daemon: Daemon, shutdown: CancellationToken) {
+    let mut tasks = JoinSet::new();
+    if let Some(engine) = listeners.engine.clone().filter(|_| !listeners.sockets.is_empty()) {
+        let skep = listeners.sockets.iter().map(|(_, file)| file.path().to_owned()).collect();
+        tasks.spawn(socket_mounts::run(Sockets { engine, skep }, daemon.clone(), shutdown.clone()));
+    }
     let state = daemon.watch_state();
     let backend = Backend::new(control_socket::Switch::new(daemon.clone()));
     let backend = backend.with_replica({
@@ -154,7 +160,6 @@ pub async fn run(listeners: Listeners, daemon: Daemon, shutdown: CancellationTok
         _ => None,
     });
     let server = Server::new(backend, listeners.engine.as_deref());
-    let mut tasks = JoinSet::new();
     if listeners.is_engine_worker {
         tasks.spawn(server.clone().keep_engine_in_swarm(state, shutdown.clone()));
     }

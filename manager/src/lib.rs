@@ -33,5 +33,6 @@ pub mod options;
 pub mod query;
 pub mod roles;
 pub mod scheduling;
+pub mod socket_mounts;
 pub mod systemd;
 pub mod watch;

@@ -58,6 +58,7 @@ fn parse_and_run(activated: &ActivatedSockets) -> ExitCode {
     });
     let (format, level) = match &options.command {
         Some(Command::Dev(dev)) => (dev.log_format, &dev.log_level),
+        Some(Command::ReplaceSocket(replacement)) => return replacement.main(),
         None => (options.daemon.log_format, &options.daemon.log_level),
     };
     if let Err(error) = logging::init(format, level) {
@@ -98,7 +99,7 @@ async fn run(options: &Options, activated: &ActivatedSockets) -> anyhow::Result<
     });
     match &options.command {
         Some(Command::Dev(dev)) => dev::run(dev, shutdown).await,
-        None => daemon(&options.daemon, activated, shutdown).await,
+        _ => daemon(&options.daemon, activated, shutdown).await,
     }
 }
 

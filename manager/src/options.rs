@@ -8,7 +8,7 @@ use std::{
 use clap::{ArgAction, Args, Parser, Subcommand, ValueEnum, builder::BoolishValueParser};
 use skep_input::trimmed;
 
-use crate::backup::options::BackupOptions;
+use crate::{backup::options::BackupOptions, socket_mounts::helper};
 
 /// The port that SwarmKit's managers listen on.
 pub const MANAGER_PORT: u16 = 2377;
@@ -42,6 +42,9 @@ pub struct Options {
 pub enum Command {
     /// Run a cluster on loopback, in one process and a temporary folder.
     Dev(DevOptions),
+    /// Replace the socket in a container. The daemon runs this itself.
+    #[command(name = helper::SUBCOMMAND, hide = true)]
+    ReplaceSocket(helper::Replacement),
 }
 
 /// Options of a single daemon.

@@ -36,9 +36,10 @@ use super::{NodeError, error::chain, join_group, raft_admin::RaftAdminService, r
 use crate::{
     backup::capture::BackupSource,
     control::ControlService,
-    diagnosis::DiagnosisService,
+    diagnosis::{DiagnosisService, Reporter},
     gossip,
     leader::{LeaderServices, defaults::ClusterSeed},
+    socket_mounts::SocketMounts,
 };
 
 /// The configuration of a manager.
@@ -53,6 +54,8 @@ pub struct ManagerConfig {
     pub clock: Clock,
     /// Folder of the raft log.
     pub raft_dir: PathBuf,
+    /// The containers that mount a Docker socket, for reports.
+    pub socket_mounts: SocketMounts,
     /// The remote listener, bound.
     pub remote: Remote,
     /// `host:port` for the others; a joiner may leave the host unspecified, the leader then fills it in.
@@ -162,6 +165,7 @@ impl Manager {
             keyring,
             clock,
             raft_dir,
+            socket_mounts,
             remote,
             advertise,
             availability,
@@ -169,8 +173,16 @@ impl Manager {
         } = config;
         let node_id = security.identity().node_id;
         let state_dir = raft_dir.parent().unwrap_or(&raft_dir).to_owned();
+        let reporter = Reporter {
+            state_dir,
+            clock: clock.clone(),
+            node: Some((security.clone(), key_file.clone())),
+            known_managers: Vec::new(),
+            manager: None,
+            socket_mounts,
+        };
         let frontend =
-            Frontend::listen(security, clock, remote, advertise, state_dir, remotes, &stop).await?;
+            Frontend::listen(security, clock, remote, advertise, reporter, remotes, &stop).await?;
         let Frontend { pool, advertise, .. } = &frontend;
         let joins = matches!(start, ManagerStart::Join(_) | ManagerStart::Rejoin(_));
         let log = open_log(&raft_dir, &keyring, joins).await?;

@@ -72,6 +72,7 @@ impl Member {
             availability: node_spec::Availability::Active,
             unlock_key_file: None,
             force_new_cluster: false,
+            socket_mounts: Default::default(),
         };
         let shutdown = CancellationToken::new();
         let (daemon, actor) = Daemon::start(config, clock.clone(), shutdown.clone()).unwrap();

@@ -14,6 +14,7 @@ mod nodes;
 mod samples;
 mod services;
 mod settings;
+pub mod socket_mounts;
 mod unsupported;
 
 use std::{
@@ -91,6 +92,9 @@ impl Check {
         };
         let mut found = findings(&connection).await?;
         found.extend(self.machine.findings(Some(&connection)).await);
+        if let Ok(skepd) = Connection::open(socket, timeout).await {
+            found.extend(socket_mounts::obstacles(&skepd).await);
+        }
         found.sort_by_key(|finding| finding.severity);
         match (found.is_empty(), &self.format) {
             (true, Format::Table) => Output::stdout().line("No problems found.")?,

@@ -17,7 +17,7 @@ use crate::{
     shapes::words,
     takeover::{
         baseline::SwarmState,
-        check::{constraints::lift_workers_only, findings, severity_word},
+        check::{constraints::lift_workers_only, findings, severity_word, socket_mounts},
         describe,
         inventory::Inventory,
         observe::{Kind, Local, SwarmView},
@@ -78,12 +78,13 @@ impl Runner {
 
     /// Runs the checks. Says whether the run goes on.
     pub(super) async fn check(&mut self, manager: &Connection) -> Result<bool, Failure> {
-        let found = loop {
+        let mut found = loop {
             match findings(manager).await {
                 Ok(found) => break found,
                 Err(failure) => self.trouble(&failure).await?,
             }
         };
+        found.extend(socket_mounts::obstacles(&self.session.connection).await);
         let (matter, rest): (Vec<_>, Vec<_>) =
             found.iter().partition(|finding| finding.severity <= Severity::Warning);
         let mut printed = matter.iter().flat_map(|finding| lines(finding, severity_word));

@@ -12,6 +12,7 @@ mod nodes;
 #[cfg(test)]
 mod samples;
 mod services;
+mod socket_mounts;
 
 use std::time::SystemTime;
 
@@ -50,6 +51,7 @@ const CHECKS: &[Check] = &[
     nodes::nodes,
     networks::addresses,
     services::replicas,
+    socket_mounts::sockets,
 ];
 
 /// Everything that the checks find, the worst first.

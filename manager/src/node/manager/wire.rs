@@ -1,6 +1,6 @@
 //! Connects the parts of a manager: the remote listener first, and once the raft node runs the services and the loops.
 
-use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_agent::Remotes;
@@ -47,8 +47,8 @@ pub struct Frontend {
     pub advertise: String,
     /// Runs for as long as the listener.
     pub raft_runtime: Handle,
-    /// The folder whose disk a report is about.
-    state_dir: PathBuf,
+    /// Lacks the parts that need the raft node.
+    reporter: Reporter,
     remotes: Arc<Remotes>,
     identity: Arc<NodeIdentity>,
     gateway: GatewayContext,
@@ -68,7 +68,7 @@ impl Frontend {
         clock: Clock,
         remote: Remote,
         advertise: String,
-        state_dir: PathBuf,
+        reporter: Reporter,
         remotes: Arc<Remotes>,
         stop: &CancellationToken,
     ) -> Result<Frontend, NodeError> {
@@ -103,7 +103,7 @@ impl Frontend {
             store,
             pool,
             advertise,
-            state_dir,
+            reporter,
             remotes,
             identity,
             gateway,
@@ -147,10 +147,6 @@ impl Frontend {
         let backups = BackupSource::new(raft.clone(), store.clone(), clock.clone());
         let context = ManagerContext { store: store.clone(), group, clock, services };
         let diagnosis = DiagnosisService::new(Reporter {
-            state_dir: self.state_dir,
-            clock: context.clock.clone(),
-            node: Some((security, key_file.clone())),
-            known_managers: Vec::new(),
             manager: Some(ManagerParts {
                 raft: admin.clone(),
                 store: store.clone(),
@@ -158,6 +154,7 @@ impl Frontend {
                 services: context.services.clone(),
                 gossip_port: Arc::clone(&gossip_port),
             }),
+            ..self.reporter
         });
         let former = FormerMembersService::new(raft.clone(), self.remotes);
         let remote = services::remote(&context, &raft_services, &admin, &diagnosis, former);

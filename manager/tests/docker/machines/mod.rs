@@ -1,4 +1,6 @@
 //! Machines as users have them: a Docker Engine and a paired `skepd`, both with their default paths.
 
+mod curl;
 mod machine;
 mod restarts;
+mod sockets;

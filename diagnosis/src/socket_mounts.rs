@@ -1,0 +1,55 @@
+//! Containers whose Docker socket the daemon cannot replace.
+
+use std::collections::BTreeSet;
+
+use skep_proto::skep::SocketMount;
+
+use crate::{
+    Finding, Severity,
+    finding::{command, shortened},
+};
+
+/// The ID of the finding.
+pub const ID: &str = "socket-mount";
+
+/// A warning that starts with `what`, names the containers, and has the commands that restart them.
+pub fn finding(what: &str, advice: &str, mounts: &[&SocketMount]) -> Option<Finding> {
+    if mounts.is_empty() {
+        return None;
+    }
+    let names: Vec<_> = mounts.iter().map(|mount| describe(mount)).collect();
+    let commands: BTreeSet<_> = mounts.iter().map(|mount| restart_command(mount)).collect();
+    let tasks = mounts.iter().map(|mount| &mount.task_id).filter(|id| !id.is_empty());
+    let what = format!("{what}: {}", shortened(&names));
+    Some(Finding::new(ID, Severity::Warning, what, advice).commands(commands).objects(tasks))
+}
+
+fn describe(mount: &SocketMount) -> String {
+    format!("{} ({})", mount.container_name, mount.obstacle)
+}
+
+fn restart_command(mount: &SocketMount) -> String {
+    match mount.service_name.as_str() {
+        "" => command(["docker", "restart", &mount.container_name]),
+        service => command(["skep", "service", "update", "--force", service]),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_service_and_plain_container_is_restarted_once() {
+        let mounts = [("a.1", "a"), ("a.2", "a"), ("b", "")].map(|(name, service)| SocketMount {
+            container_name: name.into(),
+            service_name: service.into(),
+            obstacle: "why".into(),
+            ..Default::default()
+        });
+        let found = finding("wrong", "", &mounts.each_ref()).unwrap();
+        assert_eq!(found.what, "wrong: a.1 (why), a.2 (why), b (why)");
+        assert_eq!(found.commands, ["docker restart b", "skep service update --force a"]);
+        assert_eq!(finding("wrong", "", &[]), None);
+    }
+}

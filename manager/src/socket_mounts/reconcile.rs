@@ -1,0 +1,122 @@
+//! Compares the sockets of one container with the wanted ones, and replaces them. Blocks.
+
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
+
+use skep_proto::skep::SocketMount;
+use tracing::info;
+
+use super::{
+    containers::{Container, Mount},
+    helper::Replacement,
+    obstacle::{Obstacle, cannot},
+    process::Process,
+    side::{Side, SwarmApi},
+    sockets::Sockets,
+};
+
+const TASK_LABEL: &str = "com.docker.swarm.task.id";
+const SERVICE_LABEL: &str = "com.docker.swarm.service.name";
+
+/// Whether a container mounts one of the sockets, or the folder of the engine's.
+pub fn mounts_socket(container: &Container, sockets: &Sockets) -> bool {
+    let mut sources = container.bind_mounts().map(|mount| &mount.source);
+    sources.any(|source| sockets.side_at(source).is_some() || sockets.is_engines_folder(source))
+}
+
+pub struct Reconciliation<'a> {
+    pub container: &'a Container,
+    pub pid: u32,
+    pub sockets: &'a Sockets,
+    pub api: SwarmApi,
+    /// Also look for obstacles at mounts that are current. That starts a process for each.
+    pub probe: bool,
+}
+
+impl Reconciliation<'_> {
+    /// Returns the state of the container's worst mount afterwards.
+    pub fn run(&self) -> SocketMount {
+        let Reconciliation { container, sockets, .. } = self;
+        let results = container
+            .bind_mounts()
+            .filter_map(|mount| Some(self.socket(mount, sockets.side_at(&mount.source)?)));
+        let worst = results.min_by_key(|(is_current, obstacle)| (*is_current, obstacle.is_none()));
+        let (is_current, obstacle) = worst.unwrap_or_else(|| self.folder());
+        SocketMount {
+            container_name: container.name().to_owned(),
+            task_id: container.label(TASK_LABEL),
+            service_name: container.label(SERVICE_LABEL),
+            is_current,
+            obstacle: obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default(),
+        }
+    }
+
+    fn folder(&self) -> (bool, Option<Obstacle>) {
+        let mut sources = self.container.bind_mounts().map(|mount| &mount.source);
+        let folder = sources.find(|source| self.sockets.is_engines_folder(source));
+        let obstacle = folder.map(|folder| Obstacle::Folder(folder.display().to_string()));
+        (self.api != SwarmApi::Skep, obstacle)
+    }
+
+    /// Returns whether the mount is current afterwards, and what prevents replacing it.
+    fn socket(&self, mount: &Mount, source: Side) -> (bool, Option<Obstacle>) {
+        let present = match self.present(mount) {
+            Ok(present) => present,
+            Err(obstacle @ Obstacle::OtherFile) => return (false, Some(obstacle)),
+            // A mount that cannot be read has not been replaced either.
+            Err(obstacle) => {
+                return (self.api.side(source, Some(source)) == source, Some(obstacle));
+            }
+        };
+        let wanted = self.api.side(source, present);
+        if present == Some(wanted) {
+            let probed = self.probe.then(|| self.replace(mount, Side::Skep, true));
+            let obstacle = probed.and_then(Result::err);
+            let is_denied = wanted == Side::Skep && matches!(obstacle, Some(Obstacle::NoAccess(_)));
+            return (!is_denied, obstacle);
+        }
+        if let Err(obstacle) = self.replace(mount, wanted, false) {
+            return (false, Some(obstacle));
+        }
+        let (container, socket) = (self.container.name(), self.sockets.path(wanted).display());
+        info!(container, %socket, "replaced the Docker socket of a running container");
+        (true, None)
+    }
+
+    /// The socket that the container sees; `None` if it was deleted.
+    fn present(&self, mount: &Mount) -> Result<Option<Side>, Obstacle> {
+        let file = Process::of(&self.container.id, self.pid)?.resolve(&mount.destination)?;
+        let file = file.metadata().map_err(cannot("find its socket"))?;
+        if file.file_type().is_socket() && file.nlink() == 0 {
+            return Ok(None);
+        }
+        self.sockets.side_of(&file).map(Some).ok_or(Obstacle::OtherFile)
+    }
+
+    fn replace(&self, mount: &Mount, side: Side, dry_run: bool) -> Result<(), Obstacle> {
+        if side == Side::Skep {
+            self.check_access()?;
+        }
+        let replacement = Replacement {
+            container_id: self.container.id.clone(),
+            pid: self.pid,
+            source: self.sockets.path(side).to_owned(),
+            target: mount.destination.clone(),
+            read_only: !mount.is_writable,
+            dry_run,
+        };
+        replacement.run_in_child()
+    }
+
+    /// Fails if a process may open the engine's socket, but not Skep's.
+    fn check_access(&self) -> Result<(), Obstacle> {
+        let file =
+            |side| self.sockets.path(side).metadata().map_err(cannot("find the host's socket"));
+        let (engine, skep) = (file(Side::Engine)?, file(Side::Skep)?);
+        let loses_access =
+            |process: Process| !process.may_connect(&skep) && process.may_connect(&engine);
+        match Process::all_of(&self.container.id).any(loses_access) {
+            true => Err(Obstacle::NoAccess(engine.gid())),
+            false => Ok(()),
+        }
+    }
+}

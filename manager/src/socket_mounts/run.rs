@@ -1,0 +1,224 @@
+//! The loop: a pass over the containers when one starts, the daemon changes or a report is requested, and periodically.
+
+use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
+
+use futures::StreamExt as _;
+use parking_lot::Mutex;
+use skep_ca::Role;
+use skep_docker::server::engine::Engine;
+use skep_proto::{skep::SocketMount, swarmkit::Node};
+use tokio::{
+    sync::{Notify, watch},
+    task::{JoinSet, spawn_blocking},
+    time::{sleep, timeout},
+};
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, warn};
+
+use super::{
+    connections,
+    containers::{self, EngineNode},
+    reconcile::{Reconciliation, mounts_socket},
+    side::SwarmApi,
+    sockets::Sockets,
+};
+use crate::daemon::{Daemon, State};
+
+/// The interval between passes doubles from the first value to the second. It starts again when the daemon or the engine
+/// changes, because the other one follows within seconds and without an event.
+const INTERVAL_MIN: Duration = Duration::from_millis(250);
+const INTERVAL_MAX: Duration = Duration::from_secs(30);
+/// Limits the passes while many containers start.
+const PASS_DELAY: Duration = Duration::from_millis(100);
+/// Delay before subscribing to the engine's events again.
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
+/// An engine that does not answer must not delay the shutdown for long.
+const LAST_PASS_TIMEOUT: Duration = Duration::from_secs(5);
+/// A diagnosis report may take two seconds.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Requests reports from the loop. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct SocketMounts(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    /// The number of the last request. The loop has the only receiver.
+    requested: watch::Sender<u64>,
+    /// The number of the last request before the start of the last finished pass.
+    answered: watch::Sender<u64>,
+    mounts: Mutex<Vec<SocketMount>>,
+}
+
+impl SocketMounts {
+    /// The result of a new pass; empty without an engine. After a timeout, the known containers count as not current.
+    pub async fn report(&self) -> Vec<SocketMount> {
+        let Shared { requested, answered, mounts } = &*self.0;
+        if requested.is_closed() {
+            return Vec::new();
+        }
+        requested.send_modify(|number| *number += 1);
+        let (number, mut answered) = (*requested.borrow(), answered.subscribe());
+        let is_fresh =
+            timeout(REPORT_TIMEOUT, answered.wait_for(|last| *last >= number)).await.is_ok();
+        let mut mounts = mounts.lock().clone();
+        mounts.iter_mut().for_each(|mount| mount.is_current &= is_fresh);
+        mounts
+    }
+
+    /// Stores the result of a pass, and logs new failures.
+    fn publish(&self, request: u64, mounts: Vec<SocketMount>) {
+        let mut known = self.0.mounts.lock();
+        for mount in mounts.iter().filter(|mount| !mount.is_current && !known.contains(mount)) {
+            let (container, reason) = (&mount.container_name, &mount.obstacle);
+            warn!(container, reason, "cannot replace the Docker socket of a container");
+        }
+        *known = mounts;
+        self.0.answered.send_replace(request);
+    }
+}
+
+/// Keeps the right socket in the engine's containers until `shutdown`.
+pub async fn run(sockets: Sockets, daemon: Daemon, shutdown: CancellationToken) {
+    let engine = Engine::new(&sockets.engine);
+    let (started, changed) = (Notify::new(), Notify::new());
+    let mut passes = Passes {
+        sockets,
+        engine: engine.clone(),
+        daemon: daemon.clone(),
+        watched: HashSet::new(),
+        watchers: JoinSet::new(),
+    };
+    tokio::select! {
+        () = passes.run(&started, &changed) => {}
+        () = follow_engine(&engine, &started, &changed) => {}
+        () = follow_daemon(&daemon, &changed) => {}
+        () = shutdown.cancelled() => {}
+    }
+    // The daemon may be uninstalled right after it has left the swarm.
+    if matches!(daemon.state(), State::Inactive { .. }) {
+        let _ = timeout(LAST_PASS_TIMEOUT, passes.pass(false)).await;
+    }
+}
+
+async fn follow_engine(engine: &Engine, started: &Notify, changed: &Notify) {
+    loop {
+        if let Ok(starts) = containers::starts(engine).await {
+            changed.notify_one();
+            let mut starts = pin!(starts);
+            while starts.next().await.is_some() {
+                started.notify_one();
+            }
+        }
+        sleep(RECONNECT_DELAY).await;
+    }
+}
+
+async fn follow_daemon(daemon: &Daemon, changed: &Notify) {
+    let mut states = daemon.watch_state();
+    loop {
+        let state = states.borrow_and_update().clone();
+        // A new role comes with a new certificate.
+        let renewed = async {
+            match &state {
+                State::Active(node) => node.security().changed().await,
+                _ => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            () = renewed => {}
+            result = states.changed() => if result.is_err() {
+                return;
+            }
+        }
+        changed.notify_one();
+    }
+}
+
+struct Passes {
+    sockets: Sockets,
+    engine: Engine,
+    daemon: Daemon,
+    /// Container and process IDs whose connections to the engine have a watcher.
+    watched: HashSet<(String, u32)>,
+    watchers: JoinSet<()>,
+}
+
+impl Passes {
+    async fn run(&mut self, started: &Notify, changed: &Notify) {
+        let reports = self.daemon.config().socket_mounts.clone();
+        let mut requested = reports.0.requested.subscribe();
+        let mut interval = INTERVAL_MIN;
+        loop {
+            let request = *requested.borrow_and_update();
+            let probe = request > *reports.0.answered.borrow();
+            let mounts = self.pass(probe).await;
+            let mounts = mounts.inspect_err(|error| debug!(%error, "cannot list socket mounts"));
+            reports.publish(request, mounts.unwrap_or_default());
+            sleep(PASS_DELAY).await;
+            tokio::select! {
+                () = sleep(interval) => interval = (interval * 2).min(INTERVAL_MAX),
+                () = changed.notified() => interval = INTERVAL_MIN,
+                () = started.notified() => {}
+                _ = requested.changed() => {}
+            }
+        }
+    }
+
+    async fn pass(&mut self, probe: bool) -> anyhow::Result<Vec<SocketMount>> {
+        let mut containers = containers::running(&self.engine).await?;
+        containers.retain(|container| mounts_socket(container, &self.sockets));
+        if containers.is_empty() {
+            return Ok(Vec::new());
+        }
+        let engine_node = containers::engine_node(&self.engine).await?;
+        let api = swarm_api(&self.daemon.state(), &engine_node);
+        let (mut mounts, mut switched) = (Vec::new(), HashSet::new());
+        for container in containers.into_iter().map(Arc::new) {
+            let Some(pid) = container.pid(&self.engine).await else { continue };
+            let (shared, sockets) = (container.clone(), self.sockets.clone());
+            let reconcile = move || {
+                Reconciliation { container: &shared, pid, sockets: &sockets, api, probe }.run()
+            };
+            let mount = spawn_blocking(reconcile).await?;
+            // A container that has just exited is no obstacle.
+            if !mount.obstacle.is_empty() && container.pid(&self.engine).await != Some(pid) {
+                continue;
+            }
+            if api == SwarmApi::Skep && mount.is_current {
+                switched.insert((container.id.clone(), pid));
+            }
+            mounts.push(mount);
+        }
+        self.watch_connections(switched);
+        Ok(mounts)
+    }
+
+    /// Starts watchers for the containers that have got Skep's socket.
+    fn watch_connections(&mut self, switched: HashSet<(String, u32)>) {
+        if switched.is_empty() {
+            self.watchers.abort_all();
+        }
+        while self.watchers.try_join_next().is_some() {}
+        for (id, _) in switched.difference(&self.watched) {
+            self.watchers.spawn(connections::drain(self.engine.clone(), id.clone()));
+        }
+        self.watched = switched;
+    }
+}
+
+fn swarm_api(daemon: &State, engine: &EngineNode) -> SwarmApi {
+    match daemon {
+        _ if engine.local_node_state == "inactive" => SwarmApi::Neither,
+        State::Pending | State::Locked | State::Failed(_) => SwarmApi::Unknown,
+        State::Active(node) if node.identity().role == Role::Manager => {
+            let view = node.manager().map(|manager| manager.view());
+            match view.is_some_and(|view| view.get_text::<Node>(&engine.id).is_some()) {
+                true => SwarmApi::Skep,
+                false => SwarmApi::Unknown,
+            }
+        }
+        State::Active(_) | State::Inactive { .. } if engine.control_available => SwarmApi::Engine,
+        State::Active(_) | State::Inactive { .. } => SwarmApi::Neither,
+    }
+}

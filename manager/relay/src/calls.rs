@@ -81,7 +81,11 @@ impl Relay {
         if message::refusal(&response).is_some() {
             return Ok(response);
         }
-        Ok(response.map(|body| resumable(self, kind, session, body)))
+        let response = response.map(|body| resumable(self.clone(), kind, session.clone(), body));
+        Ok(match kind {
+            Kind::Session => response.map(|body| self.0.own.localize(&session.worker, body)),
+            Kind::Assignments | Kind::Subscriptions => response,
+        })
     }
 
     async fn assignments(self, session: Arc<Session>, request: Request<Body>) -> Answer {

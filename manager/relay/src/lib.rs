@@ -5,6 +5,7 @@
 //! - `reports` keeps task statuses until they are stored. A leader answers before it writes, and a worker repeats them
 //!   only in a new session.
 //! - `heartbeats` sends those of many workers to the leader in one call.
+//! - `local_engine` gives the engine of this machine an address that it can reach.
 //!
 //! Where any of this fails, as with a leader that does not know `skep.v1.Sessions`, the worker sees what it would without
 //! the relay.
@@ -14,6 +15,7 @@
 
 mod calls;
 mod heartbeats;
+mod local_engine;
 mod message;
 mod reports;
 mod session;
@@ -31,6 +33,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
 
+pub use self::local_engine::OwnManager;
 use self::{heartbeats::Heartbeats, reports::Unchecked, session::Sessions};
 
 /// Answers gRPC calls, and forwards those for the leader.
@@ -50,6 +53,7 @@ pub struct Term {
 pub struct Relay(Arc<Inner>);
 
 struct Inner {
+    own: OwnManager,
     gateway: Gateway,
     store: Store,
     stop: CancellationToken,
@@ -63,8 +67,9 @@ struct Inner {
 
 impl Relay {
     /// A relay in front of the gateway of the remote listener. After `stop` it resumes nothing.
-    pub fn new(gateway: Gateway, store: Store, stop: CancellationToken) -> Relay {
+    pub fn new(own: OwnManager, gateway: Gateway, store: Store, stop: CancellationToken) -> Relay {
         Relay(Arc::new(Inner {
+            own,
             gateway,
             store,
             stop,

@@ -1,6 +1,6 @@
 //! gRPC messages in HTTP bodies. The relay passes most of them on without decoding them.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures::stream;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, Uri, header::CONTENT_TYPE};
 use http_body::Frame;
@@ -70,6 +70,31 @@ pub fn inspect<T: Message + Default>(
     }))
 }
 
+/// The same response body with `change` applied to each message. One that cannot be decoded stays as it is.
+pub fn rewrite<T: Message + Default>(body: Body, change: impl Fn(&mut T) + Send + 'static) -> Body {
+    let mut pending = BytesMut::new();
+    Body::new(body.map_frame(move |frame| {
+        frame.map_data(|data| {
+            pending.extend_from_slice(&data);
+            let mut rewritten = BytesMut::new();
+            while let Some(original) = split_message(&mut pending) {
+                rewritten.extend_from_slice(&decode(&original).map_or(original, |mut message| {
+                    change(&mut message);
+                    encode(&message)
+                }));
+            }
+            rewritten.freeze()
+        })
+    }))
+}
+
+/// Takes the first message with its prefix, if it is complete.
+fn split_message(data: &mut BytesMut) -> Option<Bytes> {
+    let ([_, length @ ..], rest) = data.split_first_chunk::<PREFIX_BYTES>()?;
+    let length = u32::from_be_bytes(*length) as usize;
+    (rest.len() >= length).then(|| data.split_to(PREFIX_BYTES + length).freeze())
+}
+
 fn encode(message: &impl Message) -> Bytes {
     let encoded = message.encode_to_vec();
     [&[0][..], &(encoded.len() as u32).to_be_bytes(), &encoded].concat().into()
@@ -116,6 +141,19 @@ mod tests {
                 let expected = ends.iter().position(|end| *end == bytes).map(|count| count as u64);
                 assert_eq!(counter.whole(), expected, "{bytes} bytes in pieces of {size}");
             }
+        }
+    }
+
+    #[tokio::test]
+    async fn messages_are_rewritten_in_pieces_of_any_size() {
+        let data = |texts: [&str; 3]| texts.map(|text| encode(&text.to_owned())).concat();
+        let sent = data(["one", "", "two"]);
+        for size in 1..=sent.len() {
+            let pieces = sent.chunks(size).map(Bytes::copy_from_slice);
+            let frames: Vec<_> = pieces.map(Frame::data).map(Ok::<_, Status>).collect();
+            let body = Body::new(StreamBody::new(stream::iter(frames)));
+            let body = rewrite(body, |text: &mut String| text.push('!'));
+            assert_eq!(body.collect().await.unwrap().to_bytes(), data(["one!", "!", "two!"]));
         }
     }
 

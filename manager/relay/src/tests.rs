@@ -75,7 +75,8 @@ impl Swarm {
             seen.lock().extend(request.uri().path().rsplit('/').next().map(str::to_owned));
             request
         }));
-        let relay = Relay::new(gateway.clone(), store.clone(), CancellationToken::new());
+        let own = OwnManager { node_id: "manager".into(), listen: ([0, 0, 0, 0], 2377).into() };
+        let relay = Relay::new(own, gateway.clone(), store.clone(), CancellationToken::new());
         relay.set_term(Term { number: 1, is_own: false });
         let (running, of) = (relay.clone(), group.clone());
         tokio::spawn(async move { running.run(&*of, gateway).await });

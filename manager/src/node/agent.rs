@@ -128,8 +128,14 @@ impl Managers for RenewalManagers {
             if !remote_only && let Some(local) = self.local.borrow().clone() {
                 return Ok(local);
             }
-            let own = || self.manager.borrow().as_ref().and_then(|m| m.advertised_addr());
-            let addr = self.remotes.choose().map(|remote| remote.addr).or_else(own);
+            let chosen = self.remotes.choose().map(|remote| remote.addr);
+            let addr = match self.manager.borrow().as_ref() {
+                // Behind NAT, this machine may not reach its own advertised address.
+                Some(own) if chosen.is_none() || chosen == own.advertised_addr() => {
+                    Some(own.local_addr().to_string())
+                }
+                _ => chosen,
+            };
             let addr = addr.ok_or(ConnectError::Address { addr: String::new() })?;
             connect::Dial::new(tls, name).connect(&addr).await
         }

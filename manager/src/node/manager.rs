@@ -10,7 +10,13 @@ mod join;
 mod open;
 mod wire;
 
-use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::FutureExt as _;
 use skep_agent::Remotes;
@@ -344,6 +350,15 @@ impl Manager {
     pub fn advertised_addr(&self) -> Option<String> {
         let status = self.raft.status();
         status.members.get(status.own).map(|member| member.addr.clone())
+    }
+
+    /// The address at which this machine reaches the listener.
+    pub fn local_addr(&self) -> SocketAddr {
+        match self.listen_addr {
+            addr if !addr.ip().is_unspecified() => addr,
+            SocketAddr::V4(addr) => (Ipv4Addr::LOCALHOST, addr.port()).into(),
+            SocketAddr::V6(addr) => (Ipv6Addr::LOCALHOST, addr.port()).into(),
+        }
     }
 
     /// Returns once this manager's store holds every write that was acknowledged before the call.

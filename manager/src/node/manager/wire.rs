@@ -9,7 +9,7 @@ use skep_ca::{Clock, KeyFile, SecurityConfig};
 use skep_proto::swarmkit::node_spec::Availability;
 use skep_raft::NodeHandle;
 use skep_raft_group::RaftGroup;
-use skep_relay::{Relay, Term};
+use skep_relay::{OwnManager, Relay, Term};
 use skep_store::Store;
 use tokio::{runtime::Handle, sync::watch, task::JoinHandle, time::timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -93,9 +93,11 @@ impl Frontend {
         let closing = CancellationToken::new();
         let listening = closing.clone().drop_guard();
         let listen_addr = remote.addr;
+        let own =
+            OwnManager { node_id: security.identity().node_id.to_string(), listen: listen_addr };
         let remote_gateway = Gateway::remote(gateway.clone(), services.clone()).until(stop.clone());
         let relay =
-            Relay::new(skep_relay::Gateway::new(remote_gateway), store.clone(), stop.clone());
+            Relay::new(own, skep_relay::Gateway::new(remote_gateway), store.clone(), stop.clone());
         let listener = tokio::spawn(remote.serve(relay.clone(), raft_thread, closing));
         Ok(Frontend {
             security,

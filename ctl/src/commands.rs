@@ -6,9 +6,9 @@ use clap::{CommandFactory as _, Parser, Subcommand, builder::StyledStr};
 use skep_proto::skep::GetStatusRequest;
 
 use crate::{
-    backup, completion, config, connect::Connection, dashboard, doctor, errors::Failure, events,
-    info, network, node, output::Output, raft, secret, service, session::Session, stack, status,
-    support_bundle, swarm, takeover, task, version,
+    backup, completion, config, connect::Connection, dashboard, docker_context, doctor,
+    errors::Failure, events, info, network, node, output::Output, raft, secret, service,
+    session::Session, stack, status, support_bundle, swarm, takeover, task, version,
 };
 
 /// Manage a swarm through the control socket of a node
@@ -88,6 +88,9 @@ enum Command {
     /// Inspect the raft group and transfer leadership
     #[command(subcommand)]
     Raft(raft::Command),
+    /// Point the docker command of this machine at Skep, or back
+    #[command(subcommand)]
+    DockerContext(docker_context::Command),
     Dashboard(dashboard::Dashboard),
     Events(events::Events),
     Status(status::StatusCommand),
@@ -135,6 +138,9 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     }
     if let Command::Dashboard(dashboard) = command {
         return dashboard.run(&socket, timeout).await;
+    }
+    if let Command::DockerContext(command) = command {
+        return docker_context::run(command, &socket);
     }
     if let Command::Info(info) = command {
         return info.run(&socket, timeout).await;
@@ -195,6 +201,7 @@ async fn execute(command: Command, session: Session) -> Result<(), Failure> {
         | Command::Doctor(_)
         | Command::SupportBundle(_)
         | Command::Dashboard(_)
+        | Command::DockerContext(_)
         | Command::Info(_)
         | Command::Version(_)
         | Command::Takeover(_)

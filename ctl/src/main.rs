@@ -16,6 +16,7 @@ mod completion;
 mod config;
 mod connect;
 mod dashboard;
+mod docker_context;
 mod doctor;
 mod errors;
 mod events;

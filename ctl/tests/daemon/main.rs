@@ -2,6 +2,7 @@
 
 mod dashboard;
 mod dev;
+mod docker_context;
 mod doctor;
 mod documented;
 mod events;

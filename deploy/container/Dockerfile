@@ -6,6 +6,7 @@ RUN cargo build --profile dist --locked --bin skepd --bin skep
 
 FROM debian:bookworm-slim
 COPY --from=build /src/target/dist/skepd /src/target/dist/skep /usr/local/bin/
+COPY LICENSE /usr/local/share/doc/skep/LICENSE
 VOLUME /var/lib/skep
 EXPOSE 2377
 STOPSIGNAL SIGTERM

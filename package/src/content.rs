@@ -30,18 +30,25 @@ const UNITS: [&str; 2] = ["skepd", "skep-dashboard"];
 const UNIT_PREFIX: &str = "/usr/local/bin/";
 
 impl Content {
-    /// The programs, their units and options, and completions. `prefix` is `usr` or `usr/local`.
-    pub fn collect(programs: &Path, deploy: &Path, prefix: &str) -> anyhow::Result<Content> {
+    /// The programs, their units and options, completions and the licence. `prefix` is `usr` or `usr/local`.
+    pub fn collect(programs: &Path, workspace: &Path, prefix: &str) -> anyhow::Result<Content> {
+        let deploy = workspace.join("deploy");
         let skep = programs.join("skep");
-        let zsh = match prefix {
-            "usr" => "share/zsh/vendor-completions",
-            _ => "share/zsh/site-functions",
+        let (zsh, licence) = match prefix {
+            "usr" => ("share/zsh/vendor-completions", "share/doc/skep/copyright"),
+            _ => ("share/zsh/site-functions", "share/doc/skep/LICENSE"),
         };
         let below = |path: &str| format!("{prefix}/{path}");
         let file = |path: String, mode, data| InstalledFile { path, mode, data };
         let mut files = vec![
             file(below("bin/skepd"), 0o755, read(&programs.join("skepd"))?),
             file(below("bin/skep"), 0o755, read(&skep)?),
+            file(
+                below("lib/systemd/system/skepd.socket"),
+                0o644,
+                read(&deploy.join("systemd/skepd.socket"))?,
+            ),
+            file(below(licence), 0o644, read(&workspace.join("LICENSE"))?),
         ];
         for name in UNITS {
             let unit = fs::read_to_string(deploy.join(format!("systemd/{name}.service")))

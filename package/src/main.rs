@@ -60,7 +60,7 @@ fn main() -> anyhow::Result<()> {
             Format::Deb => "usr",
             Format::Tar => "usr/local",
         };
-        let content = Content::collect(&programs, &workspace.join("deploy"), prefix)?;
+        let content = Content::collect(&programs, workspace, prefix)?;
         let path = match format {
             Format::Deb => debian::write(&options.out, &content, &needs, workspace)?,
             Format::Tar => tarball::write(&options.out, &content, &needs)?,

@@ -1,9 +1,11 @@
 //! Installs each package into a root folder that has nothing but what the package depends on, and founds a swarm there.
 
+mod support;
+
 use std::{
     fs,
     os::unix::fs::{PermissionsExt as _, symlink},
-    path::{Path, PathBuf},
+    path::Path,
     process::{Child, Command},
     time::Duration,
 };
@@ -15,28 +17,10 @@ use skep_testkit::{
 };
 use tempfile::TempDir;
 
-const PACKAGER: &str = env!("CARGO_BIN_EXE_skep-package");
+use crate::support::packages;
+
 /// Timeout for initializing the swarm, on a busy machine.
 const START_TIME_MAX: Duration = Duration::from_secs(60);
-
-/// The packages, made of the programs that this test run has built.
-fn packages() -> (TempDir, [PathBuf; 2]) {
-    let folder = tempfile::tempdir().unwrap();
-    let built = Path::new(PACKAGER).parent().unwrap();
-    let programs = folder.path().join("programs");
-    fs::create_dir(&programs).unwrap();
-    for name in ["skepd", "skep"] {
-        let program = built.join(name);
-        assert!(program.is_file(), "{} is not built: test the workspace", program.display());
-        // What debuggers need is most of them here.
-        run(Command::new("strip").arg(program).arg("-o").arg(programs.join(name))).unwrap();
-    }
-    let out = folder.path().join("out");
-    let mut packaging = Command::new(PACKAGER);
-    let said = run(packaging.arg("--programs").arg(&programs).arg("--out").arg(&out)).unwrap();
-    let paths: Vec<PathBuf> = said.lines().map(PathBuf::from).collect();
-    (folder, paths.try_into().unwrap())
-}
 
 /// A root folder with a shell and the libraries that the packages depend on.
 fn bare_root() -> TempDir {
@@ -115,7 +99,7 @@ fn each_package_founds_a_swarm_on_a_bare_system() {
     if skipped(missing("tests of packages", &programs)) {
         return;
     }
-    let (_folder, [deb, archive]) = packages();
+    let (_folder, [deb, archive]) = packages(["deb", "tar"]);
 
     let root = bare_root();
     let root = root.path();
@@ -130,6 +114,9 @@ fn each_package_founds_a_swarm_on_a_bare_system() {
     assert!(unit.contains("ExecStart=/usr/bin/skepd\n"), "{unit}");
     let unit = root.join("usr/lib/systemd/system/skep-dashboard.service");
     assert!(fs::read_to_string(unit).unwrap().contains("ExecStart=/usr/bin/skep dashboard "));
+    assert!(root.join("usr/lib/systemd/system/skepd.socket").exists());
+    let licence = fs::read_to_string(root.join("usr/share/doc/skep/copyright")).unwrap();
+    assert!(licence.contains("Apache License"));
     found_a_swarm(root, "/usr/bin");
     fs::write(&options, "SKEP_LOG_FORMAT=json\n").unwrap();
     dpkg(&["--remove", "skep"]);
@@ -143,6 +130,6 @@ fn each_package_founds_a_swarm_on_a_bare_system() {
     assert!(name.contains("-glibc2."), "{name}");
     run(Command::new("tar").arg("-C").arg(root.path()).arg("-xzf").arg(&archive)).unwrap();
     let examples = root.path().join("usr/local/share/doc/skep");
-    assert_eq!(fs::read_dir(examples).unwrap().count(), 2);
+    assert_eq!(fs::read_dir(examples).unwrap().count(), 3);
     found_a_swarm(root.path(), "/usr/local/bin");
 }

@@ -1,8 +1,9 @@
 //! The cluster object, and updates with retries on version conflicts.
 
+use skep_docker::machines;
 use skep_proto::swarmkit::{
-    Cluster, ClusterSpec, GetNodeRequest, KeyRotation, ListClustersRequest, Node, NodeSpec,
-    UpdateClusterRequest, UpdateNodeRequest,
+    Cluster, ClusterSpec, KeyRotation, ListClustersRequest, Node, NodeSpec, UpdateClusterRequest,
+    UpdateNodeRequest,
 };
 
 use crate::{
@@ -74,7 +75,7 @@ pub async fn update_cluster(
 /// Changes a node's spec with `change`, which may run several times and says whether there is anything to change.
 /// Gives whether the node was changed.
 pub async fn update_node(
-    connection: &Connection,
+    mut connection: &Connection,
     node: Node,
     mut change: impl FnMut(&mut NodeSpec) -> bool,
 ) -> Result<bool, Failure> {
@@ -85,20 +86,19 @@ pub async fn update_node(
         if !change(&mut spec) {
             return Ok(false);
         }
-        let request = connection.request(UpdateNodeRequest {
+        let request = UpdateNodeRequest {
             node_id: node.id.clone(),
             node_version: current.meta.take().and_then(|m| m.version),
             spec: Some(spec),
-        });
-        match connection.control().update_node(request).await {
-            Ok(_) => return Ok(true),
+        };
+        match machines::update(&mut connection, request).await {
+            Ok(()) => return Ok(true),
             Err(status) if is_out_of_sequence(&status) => {}
             Err(status) => return Err(Failure::call(doing())(status)),
         }
-        let request = connection.request(GetNodeRequest { node_id: node.id.clone() });
-        let reply = connection.control().get_node(request).await;
-        let reply = reply.map_err(|s| Failure::call(doing())(s))?.into_inner();
-        current = reply.node.ok_or(Failure::Incomplete { doing: doing(), missing: "node" })?;
+        let reply = machines::get(&mut connection, &node.id).await;
+        let reply = reply.map_err(|s| Failure::call(doing())(s))?;
+        current = reply.ok_or(Failure::Incomplete { doing: doing(), missing: "node" })?;
     }
     Err(Failure::Contended { doing: doing(), attempts: UPDATE_ATTEMPTS_MAX })
 }

@@ -7,8 +7,8 @@ use std::{io, path::Path, time::Duration};
 use hyper_util::rt::TokioIo;
 use skep_proto::{
     skep::{
-        backups_client::BackupsClient, daemon_client::DaemonClient,
-        diagnosis_client::DiagnosisClient, moves_client::MovesClient,
+        GetStatusRequest, GetStatusResponse, backups_client::BackupsClient,
+        daemon_client::DaemonClient, diagnosis_client::DiagnosisClient, moves_client::MovesClient,
         networks_client::NetworksClient, raft_admin_client::RaftAdminClient,
         restore_client::RestoreClient, scheduling_client::SchedulingClient,
     },
@@ -111,6 +111,12 @@ impl Connection {
     /// The cluster's objects.
     pub fn control(&self) -> ControlClient<Channel> {
         ControlClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
+    }
+
+    /// Reads the state of the daemon.
+    pub async fn status(&self) -> Result<GetStatusResponse, Failure> {
+        let status = self.daemon().get_status(self.request(GetStatusRequest {})).await;
+        Ok(status.map_err(Failure::call("read the state of the daemon"))?.into_inner())
     }
 
     /// The daemon's own life.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use skep_proto::swarmkit::{self as api, Config, Network, Node, Secret, Service};
+use skep_proto::swarmkit::{self as api, Config, Network, Secret, Service};
 use tonic::Status;
 
 use crate::connect::Connection;
@@ -37,13 +37,22 @@ pub trait Stored: Sized {
     async fn list(connection: &Connection, selection: Selection) -> Result<Vec<Self>, Status>;
     /// Removes the object; `force` means something for nodes alone.
     async fn remove(connection: &Connection, id: &str, force: bool) -> Result<(), Status>;
+    /// Removes the object, which the operator has called `_given`.
+    async fn remove_named(
+        &self,
+        connection: &Connection,
+        _given: &str,
+        force: bool,
+    ) -> Result<(), Status> {
+        Self::remove(connection, self.id(), force).await
+    }
 }
 
 macro_rules! stored {
     ($object:ident, $noun:literal, name: |$this:ident| $name:expr,
      $get:ident($get_request:ident { $get_id:ident }) -> $one:ident,
      $list:ident($list_request:ident, $filters:ident) -> $many:ident,
-     $remove:ident($remove_request:ident { $remove_id:ident $(, $force:ident)? })) => {
+     $remove:ident($remove_request:ident { $remove_id:ident })) => {
         #[allow(clippy::needless_update, reason = "some of the requests have more fields")]
         impl Stored for $object {
             const NOUN: &'static str = $noun;
@@ -77,11 +86,7 @@ macro_rules! stored {
             }
 
             async fn remove(connection: &Connection, id: &str, _force: bool) -> Result<(), Status> {
-                let request = api::$remove_request {
-                    $remove_id: id.into(),
-                    $($force: _force,)?
-                    ..Default::default()
-                };
+                let request = api::$remove_request { $remove_id: id.into(), ..Default::default() };
                 connection.control().$remove(connection.request(request)).await.map(drop)
             }
         }
@@ -95,10 +100,6 @@ macro_rules! spec_name {
     };
 }
 
-stored!(Node, "node", name: |node| node.description.as_ref().map_or("", |d| &d.hostname),
-    get_node(GetNodeRequest { node_id }) -> node,
-    list_nodes(ListNodesRequest, list_nodes_request) -> nodes,
-    remove_node(RemoveNodeRequest { node_id, force }));
 stored!(Service, "service", name: |service| spec_name!(service),
     get_service(GetServiceRequest { service_id }) -> service,
     list_services(ListServicesRequest, list_services_request) -> services,

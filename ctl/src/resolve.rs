@@ -1,6 +1,7 @@
 //! Finds the object that an operator names by its id, its name, or a unique prefix of its id, in this order.
 
-use skep_proto::{skep::GetStatusRequest, swarmkit::Node};
+use skep_docker::machines;
+use skep_proto::swarmkit::Node;
 use tonic::Code;
 
 use crate::{
@@ -46,7 +47,5 @@ pub async fn resolve_node(connection: &Connection, given: &str) -> Result<Node, 
 
 /// The id of the node that the daemon runs on.
 pub async fn own_node_id(connection: &Connection) -> Result<String, Failure> {
-    let request = connection.request(GetStatusRequest {});
-    let status = connection.daemon().get_status(request).await;
-    Ok(status.map_err(Failure::call("read the state of the daemon"))?.into_inner().node_id)
+    Ok(machines::own_id(&connection.status().await?).to_owned())
 }

@@ -8,6 +8,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
+use skep_docker::machines::own_id;
 use skep_proto::skep::{DaemonState, GetStatusRequest, GetStatusResponse, GossipPort};
 use tokio::time::{Instant, sleep};
 
@@ -131,13 +132,19 @@ pub fn print(output: &mut Output, status: &GetStatusResponse) -> Result<(), Fail
         ("State", word(status.state()).to_owned()),
         ("Error", status.error.clone()),
         ("Version", status.version.clone()),
-        ("Node ID", status.node_id.clone()),
+        ("Node ID", own_id(status).to_owned()),
+        (
+            "Daemon ID",
+            if own_id(status) == status.node_id { String::new() } else { status.node_id.clone() },
+        ),
         ("Cluster ID", status.cluster_id.clone()),
         ("Role", role),
         ("Hostname", status.hostname.clone()),
         ("Listens on", status.listen_addr.clone()),
         ("Reached by", status.advertise_addr.clone()),
         ("Managers", managers.join(", ")),
+        ("Engine", status.engine_socket.clone()),
+        ("Warning", status.engine_problem.clone()),
         ("Gossip port", gossip_port(status)),
         ("Certificate", expiry(status).map(|t| format!("valid until {t}")).unwrap_or_default()),
         ("What to do", advice(status).unwrap_or_default()),
@@ -174,7 +181,10 @@ pub fn whole(status: &GetStatusResponse) -> Value {
         "LocalNodeState": word(status.state()),
         "Error": status.error,
         "Version": status.version,
-        "NodeID": status.node_id,
+        "NodeID": own_id(status),
+        "DaemonNodeID": status.node_id,
+        "EngineSocket": status.engine_socket,
+        "EngineProblem": status.engine_problem,
         "ClusterID": status.cluster_id,
         "Role": status.role.strip_prefix("swarm-").unwrap_or(&status.role),
         "IsLeader": status.is_leader,

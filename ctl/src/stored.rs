@@ -121,7 +121,10 @@ pub async fn remove<S: Stored>(
         let removed = async {
             let object: S = resolve(&session.connection, name).await?;
             let doing = format!("remove {} {name}", S::NOUN);
-            S::remove(&session.connection, object.id(), force).await.map_err(Failure::call(doing))
+            object
+                .remove_named(&session.connection, name, force)
+                .await
+                .map_err(Failure::call(doing))
         };
         match removed.await {
             Ok(()) => session.output.line(name)?,

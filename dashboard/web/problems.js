@@ -90,7 +90,7 @@ function managers(tables) {
 /** @type {Rule} */
 function nodes(tables) {
   const down = [...tables.node.values()].filter(
-    (node) => !node.manager && ['bad', 'warn'].includes(nodeHealth(node).level),
+    (node) => node.manager?.reachability !== 'unreachable' && ['bad', 'warn'].includes(nodeHealth(node).level),
   );
   if (down.length > SINGLE_MAX) {
     return [
@@ -181,7 +181,7 @@ function certificates(tables) {
 
 /** @type {Rule} */
 function versions(tables) {
-  const all = new Set([...tables.node.values()].filter((node) => node.manager).map((node) => node.engine));
+  const all = new Set([...tables.manager.values()].map((manager) => manager.version));
   if (all.size < 2) return [];
   return [
     {

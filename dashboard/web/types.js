@@ -5,7 +5,7 @@
  * @typedef {{id: string, name: string, stack: string, labels: Record<string, string>, created: number, updated: number}} Named
  *
  * What the leader knows of a node that is a manager.
- * @typedef {{leader: boolean, reachability: string, address: string}} Manager
+ * @typedef {{leader: boolean, reachability: string, address: string, version: string}} Manager
  *
  * @typedef {Named & {state: string, message: string, held: boolean, availability: string, role: string,
  *   manager: Manager | null, address: string, engine: string, platform: string, cpu: number, memory: number,

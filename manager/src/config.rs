@@ -8,8 +8,8 @@ use std::{
 use skep_proto::swarmkit::node_spec;
 
 use crate::{
+    local_engine::EngineHandle,
     options::{DaemonOptions, MANAGER_PORT},
-    socket_mounts::SocketMounts,
 };
 
 /// The settings of one daemon.
@@ -33,8 +33,8 @@ pub struct Config {
     pub unlock_key_file: Option<PathBuf>,
     /// Drop all other members of the group at the next start.
     pub force_new_cluster: bool,
-    /// Reports on the containers that mount a Docker socket. Shared by all copies of these settings.
-    pub socket_mounts: SocketMounts,
+    /// The state of the local Docker Engine. Shared by all copies of these settings.
+    pub engine: EngineHandle,
 }
 
 /// Maximum length of a host name (RFC 1035 §2.3.4).
@@ -74,7 +74,7 @@ impl Config {
             availability: options.availability.to_wire(),
             unlock_key_file: options.unlock_key_file.clone(),
             force_new_cluster: options.force_new_cluster,
-            socket_mounts: SocketMounts::default(),
+            engine: EngineHandle::default(),
         })
     }
 

@@ -97,7 +97,7 @@ impl Switch {
             node: node.map(|node| (node.security().clone(), node.key_file().clone())),
             known_managers: node.map(Node::known_managers).unwrap_or_default(),
             manager: None,
-            socket_mounts: self.daemon.config().socket_mounts.clone(),
+            engine: self.daemon.config().engine.clone(),
         }))
     }
 }

@@ -1,5 +1,5 @@
 //! `skepd dev`: a cluster on loopback, in one process and a temporary folder. The managers are normal daemons. The
-//! workers join as real ones do, and simulate their tasks.
+//! workers join as real ones do, and simulate their tasks. One of them is paired with each manager, as its engine.
 
 use std::{
     ffi::OsStr,
@@ -10,8 +10,11 @@ use std::{
 };
 
 use skep_agent::fleet::{Fleet, FleetOptions};
-use skep_ca::Clock;
-use skep_proto::{skep::GetKeysResponse, swarmkit::node_spec};
+use skep_ca::{Clock, JoinToken};
+use skep_proto::{
+    skep::{GetKeysResponse, PairRequest},
+    swarmkit::node_spec,
+};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -19,7 +22,7 @@ use crate::{
     config::Config,
     control_socket,
     daemon::{Daemon, InitOptions, JoinOptions, State},
-    docker_api,
+    docker_api, local_engine,
     node::NewClusterOptions,
     options::{DevOptions, DockerOptions},
 };
@@ -81,7 +84,7 @@ async fn form(
     folder: &Path,
     tasks: &mut JoinSet<()>,
     shutdown: &CancellationToken,
-) -> anyhow::Result<Fleet> {
+) -> anyhow::Result<[Fleet; 2]> {
     let first = member(folder, "manager-1", tasks, shutdown).await?;
     let init = InitOptions { cluster: NewClusterOptions::default(), ..Default::default() };
     let node = first.daemon.init(init).await?;
@@ -93,12 +96,22 @@ async fn form(
         members
             .push(joined(folder, &name, &addr, &keys.manager_join_token, tasks, shutdown).await?);
     }
-    let managers = vec![addr.clone()];
-    let fleet = FleetOptions::new(managers, keys.worker_join_token.parse()?);
-    let fleet = Fleet::join(fleet, usize::from(options.workers)).await?;
-    fleet.wait_until_registered(START_TIME_MAX).await?;
-    print_next_steps(&members, fleet.workers().len(), &addr, &keys);
-    Ok(fleet)
+    let token: JoinToken = keys.worker_join_token.parse()?;
+    let fleet = || FleetOptions::new(vec![addr.clone()], token.clone());
+    let engines = FleetOptions { hostname: "manager-".to_owned(), ..fleet() };
+    let engines = Fleet::join(engines, members.len()).await?;
+    for (member, engine) in members.iter().zip(engines.workers()) {
+        let State::Active(node) = member.daemon.state() else {
+            anyhow::bail!("{} has stopped", engine.hostname());
+        };
+        let request = PairRequest { engine_node_id: engine.id().to_owned(), ..Default::default() };
+        local_engine::pair(&node, request).await?;
+    }
+    let workers = Fleet::join(fleet(), usize::from(options.workers)).await?;
+    engines.wait_until_registered(START_TIME_MAX).await?;
+    workers.wait_until_registered(START_TIME_MAX).await?;
+    print_next_steps(&members, workers.workers().len(), &addr, &keys);
+    Ok([engines, workers])
 }
 
 async fn joined(
@@ -113,8 +126,7 @@ async fn joined(
     let join = JoinOptions {
         remotes: vec![addr.to_owned()],
         token: token.to_owned(),
-        advertise: None,
-        availability: None,
+        ..JoinOptions::default()
     };
     member.daemon.join(join).await?;
     Ok(member)
@@ -135,11 +147,11 @@ async fn member(
         control: dir.join("control.sock"),
         metrics: None,
         hostname: name.to_owned(),
-        // Tasks run on the workers.
+        // Tasks run on its simulated engine.
         availability: node_spec::Availability::Drain,
         unlock_key_file: None,
         force_new_cluster: false,
-        socket_mounts: Default::default(),
+        engine: Default::default(),
     };
     fs::create_dir_all(&dir)?;
     let control = config.control.clone();

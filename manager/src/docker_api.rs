@@ -32,6 +32,7 @@ use self::{
 use crate::{
     control_socket,
     daemon::{Daemon, State},
+    local_engine::EngineConfig,
     options::{DockerAddress, DockerOptions},
     socket_mounts::{self, Sockets},
     systemd::ActivatedSockets,
@@ -53,6 +54,15 @@ pub struct Listeners {
 }
 
 impl Listeners {
+    /// The engine that the daemon pairs with.
+    pub fn engine(&self) -> Option<EngineConfig> {
+        Some(EngineConfig {
+            socket: self.engine.clone()?,
+            follows: self.is_engine_worker,
+            api_socket: self.sockets.first().map(|(_, file)| file.path().to_owned()),
+        })
+    }
+
     /// Where clients on this machine connect without a certificate; sockets first.
     pub fn local_addresses(&self) -> Vec<String> {
         let sockets = self.sockets.iter().map(|(_, file)| {
@@ -147,7 +157,6 @@ pub async fn run(listeners: Listeners, daemon: Daemon, shutdown: CancellationTok
         let skep = listeners.sockets.iter().map(|(_, file)| file.path().to_owned()).collect();
         tasks.spawn(socket_mounts::run(Sockets { engine, skep }, daemon.clone(), shutdown.clone()));
     }
-    let state = daemon.watch_state();
     let backend = Backend::new(control_socket::Switch::new(daemon.clone()));
     let backend = backend.with_replica({
         let daemon = daemon.clone();
@@ -160,9 +169,6 @@ pub async fn run(listeners: Listeners, daemon: Daemon, shutdown: CancellationTok
         _ => None,
     });
     let server = Server::new(backend, listeners.engine.as_deref());
-    if listeners.is_engine_worker {
-        tasks.spawn(server.clone().keep_engine_in_swarm(state, shutdown.clone()));
-    }
     let mut files = Vec::new();
     for (listener, file) in listeners.sockets {
         info!(socket = %file.path().display(), "serving Docker's Engine API");

@@ -12,7 +12,7 @@ use skep_manager::{
     config::{Config, manager_addr},
     control_socket,
     daemon::{Daemon, InitOptions, JoinOptions, State},
-    dev, docker_api, logging, metrics,
+    dev, docker_api, local_engine, logging, metrics,
     node::NewClusterOptions,
     options::{Command, DaemonOptions, Options},
     systemd::{self, ActivatedSockets},
@@ -130,6 +130,7 @@ async fn daemon(
     );
     let (daemon, actor) = Daemon::start(config, Clock::system(), shutdown.clone())?;
     let mut tasks = JoinSet::new();
+    tasks.spawn(local_engine::start(docker.engine(), daemon.clone(), shutdown.clone()));
     tasks.spawn(control_socket::serve(socket, daemon.clone(), shutdown.clone()));
     if let Some(schedule) = schedule {
         tasks.spawn(schedule.run(daemon.clone(), shutdown.clone()));
@@ -180,8 +181,7 @@ async fn enter(daemon: &Daemon, options: &DaemonOptions) -> anyhow::Result<()> {
             remotes: vec![manager],
             // A variable that was filled from a file may hold more than the token.
             token: skep_input::key_line(token).unwrap_or_default().to_owned(),
-            advertise: None,
-            availability: None,
+            ..JoinOptions::default()
         };
         daemon.join(join).await.with_context(|| format!("cannot join the swarm of {addr}"))?;
     } else {

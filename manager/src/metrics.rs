@@ -17,7 +17,7 @@ use prometheus_client::{
 use skep_allocator::AllocatorStatus;
 use skep_proto::{
     skep::GetRaftStatusResponse,
-    swarmkit::{Config, Network, Node, Secret, Service, Task, TaskState, node_status},
+    swarmkit::{Config, Network, Secret, Service, Task, TaskState, node_status},
 };
 use skep_store::Tables;
 use tokio::{net::TcpListener, sync::Semaphore};
@@ -281,7 +281,7 @@ fn objects(registry: &mut Registry, tables: &Tables) {
     for state in ["unknown", "down", "ready", "disconnected"] {
         nodes.get_or_create(&ByState { state: state.to_owned() }).set(0);
     }
-    for node in tables.all::<Node>() {
+    for node in skep_objects::node::machines(tables) {
         let state = node.status.as_ref().map(|status| status.state()).unwrap_or_default();
         let state = match state {
             node_status::State::Unknown => "unknown",

@@ -1,9 +1,10 @@
 //! The role manager. It sets each node's role to the desired one, and removes demoted managers and managers without a
-//! node from the raft group.
+//! node from the raft group. Before that it updates what [pairs](crate::pairing) derive from roles.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::FutureExt;
+use skep_objects::node::desired_role;
 use skep_proto::{
     dead_managers::DEMOTED_LABEL,
     ids::NodeId,
@@ -12,6 +13,8 @@ use skep_proto::{
 use skep_raft_group::{MemberState, RaftGroup};
 use skep_store::{Commit, Event, Kind, Selector, Store, StoreError, Tables};
 use tokio::time::{sleep, timeout};
+
+use crate::pairing;
 
 /// Timeout for the removal of a member (SwarmKit's limit).
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,15 +53,18 @@ struct RoleManager {
 impl RoleManager {
     async fn work(mut self) {
         loop {
-            let (view, mut watcher) = self.store.watch(Selector::kinds(&[Kind::Node]));
+            let (view, mut watcher) =
+                self.store.watch(Selector::kinds(&[Kind::Node, Kind::Service]));
             self.pending = view.all::<Node>().filter_map(differing).collect();
             drop(view);
             let mut evicting = true;
+            let mut pairs = pairing::Reconciler::new();
             loop {
                 // Register before reading, so that no change is missed.
                 let group = self.group.clone();
                 let mut group_changed = group.changed().fuse();
                 let _ = (&mut group_changed).now_or_never();
+                let pairs_done = pairs.run(&self.store).await;
                 if evicting {
                     evicting = !self.evict().await;
                 }
@@ -67,10 +73,13 @@ impl RoleManager {
                         self.pending.remove(&node);
                     }
                 }
-                let waiting = evicting || !self.pending.is_empty();
+                let waiting = evicting || !pairs_done || !self.pending.is_empty();
                 tokio::select! {
                     commit = watcher.next() => match commit {
-                        Ok(commit) => evicting |= self.apply_commit(&commit),
+                        Ok(commit) => {
+                            pairs.observe(&commit);
+                            evicting |= self.apply_commit(&commit);
+                        }
                         // Fell behind: begin again from a view.
                         Err(_) => break,
                     },
@@ -185,8 +194,7 @@ impl RoleManager {
 
 /// The node's id, if its role is not the desired one.
 fn differing(node: &Arc<Node>) -> Option<NodeId> {
-    let desired = node.spec.as_ref().map_or(NodeRole::Worker, |spec| spec.desired_role());
-    (node.role() != desired).then(|| node.id.parse().ok()).flatten()
+    (node.role() != desired_role(node)).then(|| node.id.parse().ok()).flatten()
 }
 
 /// The next step for a node. `removable` tells whether the group would keep its quorum without a member.
@@ -196,8 +204,7 @@ fn next_step(
     own_raft_id: u64,
     removable: impl FnOnce(u64) -> bool,
 ) -> Step {
-    let desired = node.spec.as_ref().map_or(NodeRole::Worker, |spec| spec.desired_role());
-    match (node.role(), desired, member) {
+    match (node.role(), desired_role(node), member) {
         (NodeRole::Worker, NodeRole::Manager, _) => Step::Promote,
         (NodeRole::Manager, NodeRole::Worker, None) => Step::Demote,
         (NodeRole::Manager, NodeRole::Worker, Some(member)) => {

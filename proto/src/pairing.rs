@@ -3,9 +3,9 @@
 //! Both programs have a node and a certificate of their own. Only managers can write labels, so a node cannot forge them,
 //! and stock and older managers preserve them.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
-use crate::swarmkit::{Node, NodeRole, NodeSpec};
+use crate::swarmkit::{Mount, Node, NodeRole, NodeSpec, TaskSpec, mount::Type, task_spec::Runtime};
 
 /// Prefix of the labels that the leader maintains. Clients neither show nor change them.
 pub const PREFIX: &str = "skep.pair.";
@@ -89,5 +89,23 @@ pub fn placement_role(node: &Node) -> NodeRole {
         NodeRole::Manager
     } else {
         node.role()
+    }
+}
+
+/// Whether this is the default path of an engine's socket.
+pub fn is_docker_socket(path: &Path) -> bool {
+    ["/var/run/docker.sock", "/run/docker.sock"].iter().any(|socket| path == Path::new(socket))
+}
+
+/// Whether this is a bind mount of that socket.
+pub fn is_docker_socket_mount(mount: &Mount) -> bool {
+    mount.r#type() == Type::Bind && is_docker_socket(Path::new(&mount.source))
+}
+
+/// Whether tasks of this spec mount that socket.
+pub fn mounts_docker_socket(spec: &TaskSpec) -> bool {
+    match &spec.runtime {
+        Some(Runtime::Container(container)) => container.mounts.iter().any(is_docker_socket_mount),
+        _ => false,
     }
 }

@@ -3,14 +3,13 @@
 use std::collections::HashSet;
 
 use serde_json::{Value, json};
+use skep_docker::machines;
 use skep_proto::{
     dead_managers::demoted_after,
     lost_nodes::held_reason,
+    pairing::{PLACEMENT_ROLE_LABEL, WORKER, label},
     skep::GetRaftStatusRequest,
-    swarmkit::{
-        Cluster, ListNodesRequest, Node, NodeRole, list_nodes_request::Filters,
-        node_spec::Membership,
-    },
+    swarmkit::{Cluster, Node, NodeRole, list_nodes_request::Filters, node_spec::Membership},
 };
 
 use crate::{
@@ -53,9 +52,8 @@ impl List {
     /// Prints a row for each node, in the order of host names; '*' marks the one that answers.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
         let Session { connection, output } = &mut session;
-        let request = ListNodesRequest { filters: Some(filters(&self.filter)?) };
-        let reply = connection.control().list_nodes(connection.request(request)).await;
-        let mut nodes = reply.map_err(Failure::call("list nodes"))?.into_inner().nodes;
+        let reply = machines::list(&mut &*connection, filters(&self.filter)?).await;
+        let mut nodes = reply.map_err(Failure::call("list nodes"))?;
         nodes.sort_by(|a, b| (a.name(), a.id()).cmp(&(b.name(), b.id())));
         let own = own_node_id(connection).await?;
         let cluster = if self.needs_cluster() { Some(cluster(connection).await?) } else { None };
@@ -89,6 +87,12 @@ impl List {
                 one_line(node.name())
             );
         }
+        for node in nodes.iter().filter(|node| label(node, PLACEMENT_ROLE_LABEL) == Some(WORKER)) {
+            eprintln!(
+                "Note: {} counts as a worker in constraints; see 'skep doctor'.",
+                one_line(node.name())
+            );
+        }
         if let Some(reason) = held.next() {
             eprintln!(
                 "Warning: {} nodes are silent, but not marked as down: {reason}.",
@@ -117,8 +121,12 @@ async fn learners(connection: &Connection, nodes: &[Node]) -> HashSet<String> {
     let Ok(status) = connection.raft().get_raft_status(request).await else {
         return HashSet::new();
     };
-    let members = status.into_inner().members.into_iter().filter(|member| member.learner);
-    members.map(|member| member.node_id).collect()
+    let mut learners = HashSet::new();
+    for member in status.into_inner().members.into_iter().filter(|member| member.learner) {
+        let machine = Node::get(connection, &member.node_id).await.ok().flatten();
+        learners.insert(machine.map_or(member.node_id, |machine| machine.id));
+    }
+    learners
 }
 
 fn row(node: &Node, own: bool, cluster: Option<&Cluster>) -> Value {

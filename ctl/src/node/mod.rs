@@ -2,6 +2,7 @@
 
 mod drain;
 mod list;
+mod machines;
 mod pretty;
 mod tasks;
 mod update;

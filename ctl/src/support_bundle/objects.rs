@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use serde_json::Value;
+use skep_docker::machines::StoredNodes as _;
 use skep_docker::shapes::inspect;
 use skep_proto::swarmkit::{Config, ListTasksRequest, Network, Node, Secret, Service, Task};
 use tonic::Status;
@@ -18,7 +19,7 @@ use crate::{
 pub async fn add(contents: &mut Contents, connection: &Connection, redactor: &mut Redactor) {
     let (cluster, nodes, services, tasks, networks, secrets, configs) = tokio::join!(
         cluster(connection),
-        list::<Node>(connection),
+        stored_nodes(connection),
         list::<Service>(connection),
         tasks(connection),
         list::<Network>(connection),
@@ -53,6 +54,11 @@ pub async fn add(contents: &mut Contents, connection: &Connection, redactor: &mu
     add("networks", "networks", shown!(networks, "Network", inspect::network));
     add("secrets", "names of secrets", shown!(secrets, "Secret", inspect::secret));
     add("configs", "names of configs", shown!(configs, "Config", inspect::config));
+}
+
+/// Both nodes of each pair: logs and the raft status name the daemon's.
+async fn stored_nodes(mut connection: &Connection) -> Result<Vec<Node>, Status> {
+    connection.list_stored(Default::default()).await
 }
 
 async fn list<S: Stored>(connection: &Connection) -> Result<Vec<S>, Status> {

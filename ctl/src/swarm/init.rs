@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use skep_input::trimmed;
-use skep_proto::skep::{GetStatusRequest, InitRequest};
+use skep_proto::skep::InitRequest;
 use zeroize::Zeroizing;
 
-use super::{Availability, unlock_key};
+use super::{Availability, membership, unlock_key};
 use crate::{errors::Failure, input::wire_duration, session::Session};
 
 /// Initialize a swarm
@@ -21,7 +21,7 @@ pub struct Init {
     /// Require an unlock key to restart managers
     #[arg(long)]
     autolock: bool,
-    /// Availability of this node [default: that of the daemon]
+    /// Availability of this node [default: active with a Docker Engine, else that of the daemon]
     #[arg(long, ignore_case = true)]
     availability: Option<Availability>,
     /// Validity period of node certificates [default: 2160h]
@@ -71,12 +71,12 @@ impl Init {
             swarmkit_compatible_raft: self.swarmkit_compatible_raft,
             snapshot_interval: self.snapshot_interval.unwrap_or_default(),
         };
-        let reply = connection.daemon().init(connection.request(request)).await;
+        let reply = connection.daemon().init(membership::request(connection, request)).await;
         let reply = reply.map_err(Failure::call("initialize the swarm"))?.into_inner();
         let unlock_key = Zeroizing::new(reply.unlock_key);
 
-        let status = connection.daemon().get_status(connection.request(GetStatusRequest {})).await;
-        let status = status.map_err(Failure::call("read the state of the daemon"))?.into_inner();
+        let status = connection.status().await?;
+        membership::warn_of_engine(&status);
 
         output.line(format!(
             "Swarm initialized: current node ({}) is now a manager.\n\n\
@@ -84,7 +84,7 @@ impl Init {
              skep swarm join --token {token} {addr}\n    \
              docker swarm join --token {token} {addr}\n\n\
              To add a manager, run 'skep swarm join-token manager' and follow the instructions.",
-            reply.node_id,
+            skep_docker::machines::own_id(&status),
             token = reply.worker_join_token,
             addr = status.advertise_addr,
         ))?;

@@ -1,14 +1,9 @@
 //! `skep swarm join`.
 
-use std::time::Duration;
-
 use skep_proto::skep::JoinRequest;
 
-use super::Availability;
+use super::{Availability, membership};
 use crate::{errors::Failure, input, session::Session};
-
-/// Joining dials managers, asks for a certificate and waits for the leader to dial back; each has retries.
-const JOIN_LIMIT_MIN: Duration = Duration::from_secs(60);
 
 /// Join a swarm as a worker or a manager
 #[derive(Debug, clap::Args)]
@@ -20,7 +15,7 @@ pub struct Join {
     /// Advertised address, HOST or HOST:PORT [default: that of the daemon]
     #[arg(long, value_name = "ADDR")]
     advertise_addr: Option<String>,
-    /// Availability of this node [default: that of the daemon]
+    /// Availability of this node [default: active with a Docker Engine, else that of the daemon]
     #[arg(long, ignore_case = true)]
     availability: Option<Availability>,
     /// Address or interface of the Docker Engine for overlay traffic [default: the advertised address]
@@ -47,9 +42,9 @@ impl Join {
             data_path_addr: self.data_path_addr.unwrap_or_default(),
             availability: self.availability.map(|a| a.word().to_owned()).unwrap_or_default(),
         };
-        let limit = connection.timeout().max(JOIN_LIMIT_MIN);
-        let reply = connection.daemon().join(connection.request_within(request, limit)).await;
+        let reply = connection.daemon().join(membership::request(connection, request)).await;
         let reply = reply.map_err(Failure::call("join the swarm"))?.into_inner();
+        membership::warn_of_engine(&connection.status().await?);
         let role = reply.role.strip_prefix("swarm-").unwrap_or(&reply.role);
         session.output.line(format!("This node joined a swarm as a {role}."))
     }

@@ -2,6 +2,7 @@
 
 use skep_proto::skep::LeaveRequest;
 
+use super::membership;
 use crate::{errors::Failure, session::Session};
 
 /// Leave the swarm
@@ -16,7 +17,7 @@ impl Leave {
     /// Leaves.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
         let connection = &session.connection;
-        let request = connection.request(LeaveRequest { force: self.force });
+        let request = membership::request(connection, LeaveRequest { force: self.force });
         let reply = connection.daemon().leave(request).await;
         reply.map_err(Failure::call("leave the swarm"))?;
         session.output.line("Node left the swarm.")

@@ -6,6 +6,7 @@ pub mod inspect;
 pub mod join;
 pub mod join_token;
 pub mod leave;
+mod membership;
 pub mod unlock;
 pub mod unlock_key;
 pub mod update;

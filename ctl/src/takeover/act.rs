@@ -5,25 +5,22 @@ use std::{
     time::Duration,
 };
 
+use skep_docker::machines;
 use skep_proto::{
+    pairing,
     skep::{JoinRequest, LeaveRequest, TransferLeadershipRequest},
-    swarmkit::{KeyRotation, NodeRole},
+    swarmkit::{KeyRotation, Node, NodeRole, NodeSpec},
 };
 use zeroize::Zeroizing;
 
 use super::{check::SWARM_SOCKET, engine, plan::Step};
 use crate::{
-    cluster::{set_fast_timing, update_cluster, update_node},
+    cluster::{set_fast_timing, update_cluster},
     connect::Connection,
     errors::Failure,
     input,
     objects::Stored,
-    resolve::resolve,
 };
-use skep_proto::swarmkit::Node;
-
-/// Where Docker's package has the engine's socket.
-const DOCKER_SOCKET: &str = "/var/run/docker.sock";
 
 /// A join dials managers, asks for a certificate and waits for the leader to dial back. A transfer waits for an election.
 const LONG_LIMIT_MIN: Duration = Duration::from_secs(60);
@@ -43,19 +40,33 @@ pub struct JoinOptions {
     /// Manager join token; '-' reads it from standard input
     #[arg(long, help_heading = "Joining", env = "SKEP_JOIN_TOKEN", hide_env_values = true)]
     token: Option<String>,
-    /// Socket of a manager's Docker Engine on this machine, to read the addresses and the token from
+    /// Socket of a manager's Docker Engine on this machine, to read the addresses and the token from [default: the
+    /// engine of skepd]
     #[arg(long, help_heading = "Joining", value_name = "PATH")]
     pub docker_socket: Option<PathBuf>,
     /// SwarmKit control socket of that engine, for the checks before joining [default: /var/run/docker/swarm/control.sock if
     /// the Docker socket is /var/run/docker.sock]
     #[arg(long, help_heading = "Joining", value_name = "PATH")]
     swarm_socket: Option<PathBuf>,
+    /// Whether this skepd pairs with an engine.
+    #[arg(skip)]
+    has_engine: bool,
 }
 
 impl JoinOptions {
     /// By way of this engine alone.
     pub fn by_engine(docker_socket: Option<PathBuf>) -> JoinOptions {
         JoinOptions { docker_socket, ..JoinOptions::default() }
+    }
+
+    /// Uses the engine of this skepd, unless the command line says how to join.
+    pub async fn use_own_engine(&mut self, connection: &Connection) -> Result<(), Failure> {
+        let socket = connection.status().await?.engine_socket;
+        self.has_engine = !socket.is_empty();
+        if self.has_engine && !self.is_known() {
+            self.docker_socket = Some(socket.into());
+        }
+        Ok(())
     }
 
     /// Whether the command line says how to join.
@@ -65,7 +76,8 @@ impl JoinOptions {
 
     /// Where a stock manager of this machine answers, as far as the command line tells.
     pub fn stock_manager(&self) -> Option<&Path> {
-        let usual = self.docker_socket.as_deref() == Some(Path::new(DOCKER_SOCKET));
+        let usual = self.docker_socket.as_deref().is_some_and(pairing::is_docker_socket)
+            && Path::new(SWARM_SOCKET).exists();
         self.swarm_socket.as_deref().or(usual.then_some(Path::new(SWARM_SOCKET)))
     }
 
@@ -81,8 +93,8 @@ impl JoinOptions {
                 (self.join.clone(), Zeroizing::new(token.unwrap_or_default().to_owned()))
             }
         };
-        // It runs no containers, so it is offered none.
-        let availability = "drain".to_owned();
+        // Without an engine it runs no containers, so it is offered none.
+        let availability = if self.has_engine { "" } else { "drain" }.to_owned();
         let token = token.to_string();
         let request = JoinRequest { remote_addrs, token, availability, ..JoinRequest::default() };
         let request = connection.request_within(request, long_limit(connection));
@@ -110,6 +122,7 @@ pub async fn perform(step: &Step, connection: &Connection) -> Result<(), Failure
             let removed = Node::remove(connection, id, true).await;
             removed.map_err(Failure::call(format!("remove node {id}")))
         }
+        Step::Unpair(id) => modify(connection, id, unpair).await,
         Step::Leave => {
             let request =
                 connection.request_within(LeaveRequest::default(), long_limit(connection));
@@ -121,14 +134,22 @@ pub async fn perform(step: &Step, connection: &Connection) -> Result<(), Failure
 }
 
 async fn set_role(connection: &Connection, id: &str, role: NodeRole) -> Result<(), Failure> {
-    let node: Node = resolve(connection, id).await?;
-    update_node(connection, node, |spec| {
-        let changes = spec.desired_role() != role;
-        spec.set_desired_role(role);
-        changes
-    })
-    .await
-    .map(drop)
+    modify(connection, id, |spec| spec.set_desired_role(role)).await
+}
+
+/// A takeover changes the nodes of a daemon and of its engine separately.
+async fn modify(
+    mut connection: &Connection,
+    id: &str,
+    change: impl Fn(&mut NodeSpec),
+) -> Result<(), Failure> {
+    let modified = machines::modify_stored(&mut connection, id, change).await;
+    modified.map_err(Failure::call(format!("update node {id}")))
+}
+
+fn unpair(spec: &mut NodeSpec) {
+    pairing::remove_pair_labels(spec);
+    spec.annotations.get_or_insert_default().labels.remove(pairing::PLACEMENT_ROLE_LABEL);
 }
 
 fn long_limit(connection: &Connection) -> Duration {

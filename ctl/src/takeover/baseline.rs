@@ -4,9 +4,13 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use skep_proto::swarmkit::{
-    Cluster, Config, ListTasksRequest, Network, Node, Secret, Service, Task, TaskState,
-    task_status::RuntimeStatus,
+use skep_proto::{
+    pairing::PLACEMENT_ROLE_LABEL,
+    role_constraint::as_written,
+    swarmkit::{
+        Cluster, Config, ListTasksRequest, Network, Node, Secret, Service, Task, TaskState,
+        task_status::RuntimeStatus,
+    },
 };
 
 use super::inventory::is_skep;
@@ -54,7 +58,8 @@ impl SwarmState {
     pub async fn take(connection: &Connection) -> Result<SwarmState, Failure> {
         let mut objects = BTreeMap::new();
         list::<Service>(connection, &mut objects, |service| {
-            let mut asked = only(message_json("Service", service), &["spec", "endpoint"]);
+            let mut asked =
+                only(message_json("Service", &as_written(service.clone())), &["spec", "endpoint"]);
             // A copy of the service's own, which not every manager makes.
             asked["endpoint"].as_object_mut().map(|endpoint| endpoint.remove("spec"));
             Some(asked)
@@ -117,7 +122,11 @@ fn node_json(node: &Node) -> Option<Value> {
     if is_skep(node) {
         return None;
     }
-    let mut asked = only(message_json("Node", node), &["spec"]);
+    let mut node = node.clone();
+    if let Some(annotations) = node.spec.as_mut().and_then(|spec| spec.annotations.as_mut()) {
+        annotations.labels.remove(PLACEMENT_ROLE_LABEL);
+    }
+    let mut asked = only(message_json("Node", &node), &["spec"]);
     if let Some(spec) = asked.get_mut("spec").and_then(Value::as_object_mut) {
         spec.remove("desired_role");
     }

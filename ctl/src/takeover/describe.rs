@@ -21,6 +21,7 @@ pub fn action(step: &Step, view: &SwarmView) -> String {
             "switch the raft group to SwarmKit's timing, for stock managers".into()
         }
         Step::Remove(id) => format!("remove the node {}, a former Skep manager", name(id)),
+        Step::Unpair(id) => format!("remove Skep's labels from {}", name(id)),
         Step::Leave => "leave the swarm with this skepd".into(),
         Step::Await(condition) => format!("wait {}", waiting(condition, view)),
         Step::Done => "nothing".into(),
@@ -32,6 +33,7 @@ pub fn waiting(condition: &WaitCondition, view: &SwarmView) -> String {
     let name = |id: &str| name(id, view);
     match condition {
         WaitCondition::OwnPromotion => "for the promotion of this node on a manager".into(),
+        WaitCondition::Constraints => "for the leader to restore the role constraints".into(),
         WaitCondition::Report(id) => format!("for {} to report its engine version", name(id)),
         WaitCondition::Managers { have, want } => {
             format!("for {want} reachable Skep managers ({have} now)")
@@ -76,9 +78,14 @@ pub fn quorum(managers: usize) -> String {
 }
 
 fn name(id: &str, view: &SwarmView) -> String {
-    match view.node(id) {
-        Some(node) if !node.name.is_empty() => one_line(&node.name),
-        _ => one_line(id),
+    let Some(node) = view.node(id).filter(|node| !node.name.is_empty()) else {
+        return one_line(id);
+    };
+    let is_shared = view.nodes.iter().any(|other| other.name == node.name && other.id != id);
+    match (is_shared, node.kind) {
+        (true, Kind::Skep) => format!("{} (skepd)", one_line(&node.name)),
+        (true, Kind::Stock) => format!("{} (Docker Engine)", one_line(&node.name)),
+        _ => one_line(&node.name),
     }
 }
 

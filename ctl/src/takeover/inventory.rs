@@ -3,7 +3,9 @@
 use std::time::SystemTime;
 
 use skep_proto::{
-    skep::GetStatusRequest,
+    pairing::is_managers_engine,
+    role_constraint::as_written,
+    skep::{GetStatusRequest, GetStatusResponse},
     swarmkit::{
         Cluster, ListNetworksRequest, ListNodesRequest, ListSecretsRequest, ListServicesRequest,
         ListTasksRequest, ListVolumesRequest, Network, Node, Secret, Service, Task, Volume,
@@ -24,6 +26,8 @@ pub struct Inventory {
     pub now: SystemTime,
     /// The program whose commands the manager that was asked understands: `docker` or `skep`.
     pub program: &'static str,
+    /// Whether the manager that was asked is a skepd without an engine.
+    pub is_dedicated: bool,
     /// The cluster object, without keys.
     pub cluster: Cluster,
     /// All nodes.
@@ -54,11 +58,14 @@ impl Inventory {
         let nodes = list!(list_nodes, ListNodesRequest::default(), nodes);
         let node_ids = managers(&nodes).map(|node| node.id.clone()).collect();
         let filters = Some(Filters { node_ids, ..Filters::default() });
+        let services = list!(list_services, ListServicesRequest::default(), services);
+        let daemon = daemon_status(connection).await?;
         Ok(Inventory {
             now: SystemTime::now(),
-            program: program(connection).await?,
+            program: if daemon.is_some() { "skep" } else { "docker" },
+            is_dedicated: daemon.is_some_and(|daemon| daemon.engine_socket.is_empty()),
             cluster: cluster(connection).await?,
-            services: list!(list_services, ListServicesRequest::default(), services),
+            services: services.into_iter().map(as_written).collect(),
             networks: list!(list_networks, ListNetworksRequest::default(), networks),
             volumes: volumes(connection).await?,
             secrets: list!(list_secrets, ListSecretsRequest::default(), secrets),
@@ -70,6 +77,11 @@ impl Inventory {
     /// The managers that are Docker Engines: a takeover makes them workers.
     pub fn stock_managers(&self) -> impl Iterator<Item = &Node> {
         managers(&self.nodes).filter(|node| !is_skep(node))
+    }
+
+    /// The stock managers without a paired Skep manager: their machines stop being managers.
+    pub fn unpaired_managers(&self) -> impl Iterator<Item = &Node> {
+        self.stock_managers().filter(|node| !is_managers_engine(node))
     }
 }
 
@@ -90,11 +102,11 @@ pub fn is_skep(node: &Node) -> bool {
 }
 
 /// Stock managers do not have the service that is asked for here.
-async fn program(connection: &Connection) -> Result<&'static str, Failure> {
+async fn daemon_status(connection: &Connection) -> Result<Option<GetStatusResponse>, Failure> {
     let request = connection.request(GetStatusRequest {});
     match connection.daemon().get_status(request).await {
-        Ok(_) => Ok("skep"),
-        Err(status) if status.code() == Code::Unimplemented => Ok("docker"),
+        Ok(status) => Ok(Some(status.into_inner())),
+        Err(status) if status.code() == Code::Unimplemented => Ok(None),
         Err(status) => Err(Failure::call("ask the manager what it is")(status)),
     }
 }

@@ -40,7 +40,7 @@ pub enum Command {
     Pause(status::Set),
     Resume(Resume),
     /// Abort a running takeover and restore the stock managers
-    #[command(after_help = "Example:\n  skep takeover abort --docker-socket /var/run/docker.sock")]
+    #[command(after_help = "Example:\n  skep takeover abort --yes")]
     Abort(Undo),
     Undo(Undo),
 }
@@ -51,6 +51,7 @@ pub enum Command {
 /// steps. It can be interrupted and run again at any time.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
+  skep takeover run
   skep takeover run --join 192.168.1.10:2377 --token -
   skep takeover run --until lead")]
 pub struct Run {
@@ -73,20 +74,23 @@ pub struct Run {
     /// Do not back up the swarm before the first change
     #[arg(long)]
     no_backup: bool,
+    /// Continue even if containers that mount Docker's socket get no more answers to swarm calls
+    #[arg(long)]
+    allow_socket_loss: bool,
 }
 
 /// Restore the stock managers of a Docker Swarm
 ///
 /// This skepd leaves the swarm at the end. With --to no record of the takeover is needed.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example:\n  skep takeover undo --docker-socket /var/run/docker.sock")]
+#[command(after_help = "Example:\n  skep takeover undo --yes")]
 pub struct Undo {
     #[command(flatten)]
     options: Options,
     /// Nodes to promote: IDs, ID prefixes or host names [default: the stock managers in the record]
     #[arg(long, value_name = "NODE", num_args = 1.., add = NameArg::NODE)]
     to: Vec<String>,
-    /// Socket of a Docker Engine of this machine, to remove the node of this skepd with
+    /// Socket of a Docker Engine of this machine, to remove the node of this skepd with [default: the engine of skepd]
     #[arg(long, value_name = "PATH")]
     docker_socket: Option<std::path::PathBuf>,
     /// Accept the changes since the start, and compare with the present state from now on
@@ -127,6 +131,7 @@ impl Run {
             managers: self.managers.map(usize::from),
             accept_changes: self.accept_changes,
             backup: !self.no_backup,
+            allow_socket_loss: self.allow_socket_loss,
             ..Wanted::default()
         };
         let bounds = Bounds { first: self.phase, last: self.phase.or(self.until) };

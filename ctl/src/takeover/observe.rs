@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use skep_proto::{
-    skep::{DaemonState, GetRaftStatusRequest, GetRaftStatusResponse, GetStatusRequest},
+    pairing,
+    skep::{DaemonState, GetRaftStatusRequest, GetRaftStatusResponse},
     swarmkit::{self, ListNodesRequest, NodeRole, node_status, raft_member_status::Reachability},
 };
 
@@ -66,6 +67,12 @@ pub struct Node {
     pub ready: bool,
     /// Its place in the raft group, if it is a member.
     pub member: Option<Member>,
+    /// The other node of its machine, if a skepd is paired with an engine there.
+    pub partner: Option<String>,
+    /// Whether it is a manager in constraints because of that.
+    pub is_manager_by_pair: bool,
+    /// Whether it has the label that translated role constraints name.
+    pub has_role_label: bool,
 }
 
 impl Node {
@@ -123,8 +130,7 @@ impl SwarmView {
 /// # Errors
 /// The daemon or the leader does not answer, or the daemon needs a person.
 pub async fn observe(connection: &Connection) -> Result<SwarmView, Failure> {
-    let status = connection.daemon().get_status(connection.request(GetStatusRequest {})).await;
-    let status = status.map_err(Failure::call("read the state of the daemon"))?.into_inner();
+    let status = connection.status().await?;
     let mut view = SwarmView {
         cluster: status.cluster_id.clone(),
         own: status.node_id.clone(),
@@ -180,6 +186,10 @@ fn described(node: &swarmkit::Node, caught_up: &BTreeMap<&str, bool>) -> Node {
         kind,
         wanted: node.spec.as_ref().map_or(NodeRole::Worker, |spec| spec.desired_role()),
         role: node.role(),
+        partner: pairing::partner_id(node).map(str::to_owned),
+        is_manager_by_pair: pairing::is_managers_engine(node)
+            && !pairing::is_placed_as_worker(node),
+        has_role_label: pairing::label(node, pairing::IS_LABEL).is_some(),
         certified: node.certificate.as_ref().map_or(node.role(), |own| own.role()),
         ready: node.status.as_ref().is_some_and(|s| s.state() == node_status::State::Ready),
         member: node.manager_status.as_ref().map(|status| Member {

@@ -74,6 +74,8 @@ pub enum Step {
     SetTiming { fast: bool },
     /// The node object of a former Skep manager goes.
     Remove(String),
+    /// The labels of pairs are removed from this engine's node.
+    Unpair(String),
     /// The local daemon, a worker by now, leaves the swarm.
     Leave,
     /// All is as it should be.
@@ -95,6 +97,8 @@ pub enum WaitCondition {
     Worker(String),
     /// Enough managers answer for this one to leave the group.
     Quorum(String),
+    /// The leader has restored the role constraints that it translated for stock managers.
+    Constraints,
 }
 
 impl Step {
@@ -115,6 +119,7 @@ impl Step {
             Step::Lead(_) => Phase::Lead,
             Step::Await(WaitCondition::Worker(_) | WaitCondition::Quorum(_)) => Phase::Demote,
             Step::Demote(_) | Step::Promote(_) | Step::Remove(_) | Step::Leave => Phase::Demote,
+            Step::Await(WaitCondition::Constraints) | Step::Unpair(_) => Phase::Demote,
             Step::SetTiming { .. } | Step::Done => Phase::Finish,
         }
     }
@@ -198,6 +203,15 @@ fn undo(view: &SwarmView, goal: &Goal) -> Step {
             };
         }
     }
+    // A Skep leader restores role constraints once the engine of every paired manager is a manager itself.
+    let all_promoted = view.nodes.iter().all(|node| !node.is_manager_by_pair || node.manages());
+    if all_promoted && view.nodes.iter().any(|node| node.kind == Kind::Stock && node.has_role_label)
+    {
+        return match leader.is_some_and(|leader| leader.id == view.own) {
+            true => Step::Await(WaitCondition::Constraints),
+            false => Step::Lead(view.own.clone()),
+        };
+    }
     // They go while this one leads, if it does: a stock leader does not tell nodes that they were removed.
     let others = view.nodes.iter().filter(|n| n.kind == Kind::Skep && n.id != view.own);
     for node in others {
@@ -207,13 +221,19 @@ fn undo(view: &SwarmView, goal: &Goal) -> Step {
         if node.manages() {
             return Step::Await(WaitCondition::Worker(node.id.clone()));
         }
-        if goal.demoted.contains_key(&node.id) {
+        if goal.demoted.contains_key(&node.id) || node.partner.is_some() {
             return Step::Remove(node.id.clone());
         }
     }
     if !stock_leads {
         let next = view.nodes.iter().find(|node| goal.back_to.contains(&node.id));
         return next.map_or(Step::Done, |node| Step::Lead(node.id.clone()));
+    }
+    // Engines that stay workers come last, or the labels of the others would look like constraints to restore.
+    let engines = view.nodes.iter().filter(|node| node.kind == Kind::Stock);
+    let labelled = engines.filter(|node| node.partner.is_some() || node.has_role_label);
+    if let Some(node) = labelled.min_by_key(|node| !node.manages()) {
+        return Step::Unpair(node.id.clone());
     }
     match view.node(&view.own) {
         Some(own) if own.wanted == NodeRole::Manager => demotion(view, own),
@@ -290,6 +310,9 @@ fn predict(step: &Step, view: &mut SwarmView, goal: &mut Goal) {
                 certified: NodeRole::Manager,
                 ready: true,
                 member: Some(FOLLOWER),
+                partner: None,
+                is_manager_by_pair: false,
+                has_role_label: false,
             });
             view.nodes.extend(missing);
         }
@@ -310,6 +333,12 @@ fn predict(step: &Step, view: &mut SwarmView, goal: &mut Goal) {
             let members = view.nodes.iter_mut().filter_map(|node| node.member.as_mut());
             members.for_each(|member| member.reachable = true);
         }
+        Step::Await(WaitCondition::Constraints) => {
+            view.nodes.iter_mut().for_each(|node| node.has_role_label = false);
+        }
+        Step::Unpair(id) => change(id, &|node| {
+            (node.partner, node.is_manager_by_pair, node.has_role_label) = (None, false, false);
+        }),
         Step::Done => {}
     }
 }

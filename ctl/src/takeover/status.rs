@@ -193,6 +193,9 @@ mod tests {
     #[test]
     fn a_manager_is_shown_on_one_line() {
         let node = Node {
+            partner: None,
+            is_manager_by_pair: false,
+            has_role_label: false,
             id: "n1".into(),
             name: "m1\n\u{1b}[2J".into(),
             kind: Kind::Stock,

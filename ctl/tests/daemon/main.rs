@@ -6,6 +6,7 @@ mod docker_context;
 mod doctor;
 mod documented;
 mod events;
+mod machines;
 mod networks;
 mod skepd;
 mod stack;

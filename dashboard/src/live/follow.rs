@@ -22,7 +22,7 @@ use tokio::time::sleep;
 use tonic::{Code, Status, transport::Channel};
 
 use super::{
-    Live, rows,
+    Live, machines, rows,
     tables::{Kind, Phase, Tables},
 };
 
@@ -87,6 +87,7 @@ async fn follow(live: &Live, channel: &Channel) -> Result<(), Status> {
         let ids: HashSet<(Kind, &str)> =
             objects.iter().filter_map(identity).map(|(kind, id, _)| (kind, id)).collect();
         STORED.iter().for_each(|kind| tables.retain(*kind, |id| ids.contains(&(*kind, id))));
+        tables.paired = Default::default();
         objects.iter().for_each(|object| set(tables, object));
         tables.is_current = true;
     });
@@ -144,6 +145,8 @@ fn apply(tables: &mut Tables, event: &Event) {
         apply_task(tables, &TaskSummary::of(task, event.action()));
     } else if event.action() != WatchActionKind::WatchActionRemove {
         set(tables, object);
+    } else if let Of::Node(node) = object {
+        machines::remove(tables, &node.id);
     } else if let Some((kind, id, _)) = identity(object) {
         tables.remove(kind, id);
     }
@@ -164,7 +167,7 @@ fn set(tables: &mut Tables, object: &Of) {
     let phase = Phase::default();
     match object {
         Of::Cluster(cluster) => tables.set(kind, id, version, phase, &rows::cluster(cluster)),
-        Of::Node(node) => tables.set(kind, id, version, phase, &rows::node(node)),
+        Of::Node(node) => machines::set(tables, node),
         Of::Service(service) => tables.set(kind, id, version, phase, &rows::service(service)),
         Of::Network(network) => tables.set(kind, id, version, phase, &rows::network(network)),
         Of::Secret(secret) => tables.set(kind, id, version, phase, &rows::secret(secret)),

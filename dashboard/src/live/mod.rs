@@ -3,6 +3,7 @@
 
 mod follow;
 mod history;
+mod machines;
 mod poll;
 mod restarts;
 mod rows;

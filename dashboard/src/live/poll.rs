@@ -78,9 +78,10 @@ pub async fn ask_leader(live: Live, backend: Backend) {
         let Ok(found) = within(backend.control().list_nodes(request)).await else { continue };
         let managers: Vec<_> = found.nodes.iter().filter(|n| n.manager_status.is_some()).collect();
         live.change(|tables| {
-            tables.retain(Kind::Manager, |id| managers.iter().any(|node| node.id == id));
-            for node in managers {
-                tables.set(Kind::Manager, &node.id, 0, Phase::default(), &rows::manager(node));
+            let ids: Vec<String> = managers.iter().map(|n| tables.paired.row_id(&n.id)).collect();
+            tables.retain(Kind::Manager, |id| ids.iter().any(|own| own == id));
+            for (id, node) in ids.iter().zip(managers) {
+                tables.set(Kind::Manager, id, 0, Phase::default(), &rows::manager(node));
             }
         });
     }
@@ -127,7 +128,7 @@ fn set_daemon(live: &Live, status: &Result<GetStatusResponse, Status>) {
             },
             error: &status.error,
             version: &status.version,
-            node: &status.node_id,
+            node: skep_docker::machines::own_id(status),
         },
     };
     set(live, Kind::Daemon, "status", &row);
@@ -137,7 +138,7 @@ fn set_raft(live: &Live, status: Option<&GetRaftStatusResponse>) {
     #[derive(Serialize)]
     struct Row<'s> {
         /// Node ID of the leader; empty if there is none.
-        leader: &'s str,
+        leader: String,
         /// Whether this manager leads, and so knows how far the others are.
         leads: bool,
         term: u64,
@@ -153,7 +154,7 @@ fn set_raft(live: &Live, status: Option<&GetRaftStatusResponse>) {
     #[derive(Serialize)]
     struct Member<'s> {
         raft: String,
-        node: &'s str,
+        node: String,
         name: &'s str,
         address: &'s str,
         reachable: bool,
@@ -168,10 +169,11 @@ fn set_raft(live: &Live, status: Option<&GetRaftStatusResponse>) {
         live.change(|tables| tables.remove(Kind::Raft, "status"));
         return;
     };
+    let row_id = |id: &str| live.change(|tables| tables.paired.row_id(id));
     let leader = status.members.iter().find(|member| member.raft_id == status.leader_raft_id);
     let members = status.members.iter().map(|member| Member {
         raft: format!("{:x}", member.raft_id),
-        node: &member.node_id,
+        node: row_id(&member.node_id),
         name: &member.hostname,
         address: &member.addr,
         reachable: member.reachable || member.raft_id == status.raft_id,
@@ -182,7 +184,7 @@ fn set_raft(live: &Live, status: Option<&GetRaftStatusResponse>) {
         error: &member.last_error,
     });
     let row = Row {
-        leader: leader.map_or("", |leader| &leader.node_id),
+        leader: leader.map(|leader| row_id(&leader.node_id)).unwrap_or_default(),
         leads: status.raft_id == status.leader_raft_id,
         term: status.term,
         committed: status.commit_index,

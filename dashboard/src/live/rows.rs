@@ -126,11 +126,14 @@ pub fn manager(node: &Node) -> Option<impl Serialize + '_> {
         leader: bool,
         reachability: &'static str,
         address: &'n str,
+        version: &'n str,
     }
+    let engine = node.description.as_ref().and_then(|description| description.engine.as_ref());
     node.manager_status.as_ref().map(|manager| Row {
         leader: manager.leader,
         reachability: words::reachability(node),
         address: &manager.addr,
+        version: engine.map_or("", |engine| &engine.engine_version),
     })
 }
 

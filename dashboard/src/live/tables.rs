@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::restarts::Restarts;
+use super::{machines::PairedNodes, restarts::Restarts};
 
 /// What a row is about. Pages know these names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
@@ -63,6 +63,7 @@ pub struct Tables {
     rows: BTreeMap<Key, Row>,
     changed: BTreeSet<Key>,
     pub restarts: Restarts,
+    pub paired: PairedNodes,
     /// Whether the rows of objects are there, and up to date.
     pub is_current: bool,
 }

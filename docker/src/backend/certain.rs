@@ -12,7 +12,7 @@ use super::Swarm;
 /// How managers say that a write may have been carried out.
 const UNCERTAIN: &str = "may or may not have been";
 /// How they say that an object has changed since it was read.
-const OUT_OF_SEQUENCE: &str = "update out of sequence";
+pub const OUT_OF_SEQUENCE: &str = "update out of sequence";
 /// Attempts for a write. Each waits for a leader; more than one is seldom lost at a time.
 const ATTEMPTS_MAX: usize = 3;
 

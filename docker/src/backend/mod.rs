@@ -17,6 +17,7 @@ use skep_proto::{
 use tonic::{Status, body::Body, service::Interceptor};
 use tower::{Service, ServiceExt as _, util::BoxCloneSyncService};
 
+pub(crate) use certain::OUT_OF_SEQUENCE;
 pub use replica::Replica;
 pub use swarm::Swarm;
 

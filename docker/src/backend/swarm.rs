@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use tonic::{Code, Request, Response, Status, service::interceptor::InterceptedService};
 
 use super::{ANSWER_TIME_MAX, Deadline, Leading, Services};
+use crate::machines::StoredNodes;
 
 /// How often a read that waits checks whether this manager still leads. If not, the gateway takes the call: it waits for
 /// the next leader.
@@ -93,6 +94,29 @@ reads! {
     get_config(GetConfigRequest) -> GetConfigResponse;
     list_configs(ListConfigsRequest) -> ListConfigsResponse;
     list_clusters(ListClustersRequest) -> ListClustersResponse;
+}
+
+impl StoredNodes for Swarm {
+    async fn get_stored(&mut self, id: &str) -> Result<swarmkit::Node, Status> {
+        let found = self.get_node(swarmkit::GetNodeRequest { node_id: id.to_owned() }).await?;
+        found.into_inner().node.ok_or_else(|| Status::not_found(format!("node {id} not found")))
+    }
+
+    async fn list_stored(
+        &mut self,
+        filters: swarmkit::list_nodes_request::Filters,
+    ) -> Result<Vec<swarmkit::Node>, Status> {
+        let request = swarmkit::ListNodesRequest { filters: Some(filters) };
+        Ok(self.list_nodes(request).await?.into_inner().nodes)
+    }
+
+    async fn update_stored(&mut self, request: swarmkit::UpdateNodeRequest) -> Result<(), Status> {
+        self.update_node(request).await.map(drop)
+    }
+
+    async fn remove_stored(&mut self, request: swarmkit::RemoveNodeRequest) -> Result<(), Status> {
+        self.remove_node(request).await.map(drop)
+    }
 }
 
 impl Deref for Swarm {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Serialize, Serializer};
 use skep_proto::{
     moves::TaskMove,
+    pairing,
     prost_types::Timestamp,
     swarmkit::{
         Annotations, Meta, Node, Service, Task, WatchActionKind, object::Object as Of,
@@ -35,7 +36,7 @@ impl ObjectEvent {
             WatchActionKind::WatchActionUnknown => return None,
         };
         let object = event.object.as_ref().and_then(|o| o.object.as_ref())?;
-        let (kind, id, name, meta) = identity(object);
+        let (kind, mut id, name, meta) = identity(object);
         let mut attributes = BTreeMap::new();
         if !name.is_empty() {
             attributes.insert("name".to_owned(), name.to_owned());
@@ -51,6 +52,13 @@ impl ObjectEvent {
                 attributes.extend(task_move(old, new).map(|moves| ("move".to_owned(), moves)));
             }
             _ => {}
+        }
+        // A paired daemon contributes only the role to the node that clients see.
+        if let Of::Node(node) = object
+            && let Some(engine) = pairing::label(node, pairing::ENGINE_LABEL)
+        {
+            attributes.get("role.new")?;
+            id = engine;
         }
         let at = meta.as_ref().and_then(|m| m.updated_at).filter(|_| action != "remove");
         Some(ObjectEvent { kind, action, id: id.to_owned(), attributes, at })

@@ -4,7 +4,7 @@ use skep_proto::swarmkit::{self, Config, Network, Node, Secret, Service, Task};
 use tonic::{Code, Status};
 
 use super::error::ApiError;
-use crate::backend::Swarm;
+use crate::{backend::Swarm, machines};
 
 /// A kind of object that clients name.
 pub trait Named: Sized {
@@ -50,9 +50,24 @@ macro_rules! named {
     };
 }
 
-named!(Node, "node",
-    get_node(GetNodeRequest { node_id }) -> node,
-    list_nodes(ListNodesRequest, list_nodes_request) -> nodes);
+impl Named for Node {
+    const NOUN: &'static str = "node";
+
+    async fn get(swarm: &mut Swarm, id: &str) -> Result<Option<Node>, Status> {
+        machines::get(swarm, id).await
+    }
+
+    async fn select(
+        swarm: &mut Swarm,
+        names: Vec<String>,
+        id_prefixes: Vec<String>,
+    ) -> Result<Vec<Node>, Status> {
+        let filters =
+            swarmkit::list_nodes_request::Filters { names, id_prefixes, ..Default::default() };
+        machines::list(swarm, filters).await
+    }
+}
+
 named!(Service, "service",
     get_service(GetServiceRequest { service_id }) -> service,
     list_services(ListServicesRequest, list_services_request) -> services);

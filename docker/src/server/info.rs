@@ -21,7 +21,6 @@ use tonic::Request;
 use super::{
     Context,
     error::ApiError,
-    membership::Membership,
     reply::Json,
     state::{self, is_manager},
     swarm::cluster,
@@ -29,6 +28,7 @@ use super::{
 };
 use crate::{
     backend::{Backend, Swarm},
+    machines,
     shapes::ClusterInfo,
 };
 
@@ -43,7 +43,7 @@ pub async fn info(State(context): State<Arc<Context>>) -> Result<Response, ApiEr
         None => machine(&status),
     };
     info.insert("Swarm".to_owned(), swarm(&context.backend, &status).await);
-    let problem = context.membership.get().and_then(Membership::problem);
+    let problem = Some(status.engine_problem.clone()).filter(|problem| !problem.is_empty());
     let mut problems: Vec<String> = problem.into_iter().collect();
     if is_manager(&status) && info["Swarm"]["Error"] == "" {
         problems.extend(full_networks(&context.backend).await);
@@ -84,7 +84,7 @@ async fn swarm(backend: &Backend, status: &GetStatusResponse) -> Value {
     let addr = status.advertise_addr.rsplit_once(':').filter(|_| is_member);
     let host = addr.map_or("", |(host, _)| host);
     let mut shape = json!({
-        "NodeID": status.node_id,
+        "NodeID": machines::own_id(status),
         "NodeAddr": host.trim_matches(['[', ']']),
         "LocalNodeState": local,
         "ControlAvailable": is_manager(status),
@@ -99,7 +99,8 @@ async fn swarm(backend: &Backend, status: &GetStatusResponse) -> Value {
         match counts(swarm).await {
             Ok((nodes, managers, cluster)) => {
                 shape["Nodes"] = nodes.into();
-                shape["Managers"] = managers.into();
+                shape["Managers"] = managers.len().into();
+                shape["RemoteManagers"] = managers.into();
                 shape["Cluster"] = cluster;
             }
             Err(error) => shape["Error"] = error.to_string().into(),
@@ -108,10 +109,14 @@ async fn swarm(backend: &Backend, status: &GetStatusResponse) -> Value {
     shape
 }
 
-/// How many nodes there are, how many of them managers, and the swarm itself.
-async fn counts(mut swarm: Swarm) -> Result<(usize, usize, Value), ApiError> {
+/// How many nodes there are, the managers among them, and the swarm itself.
+async fn counts(mut swarm: Swarm) -> Result<(usize, Vec<Value>, Value), ApiError> {
     let nodes = swarm.list_nodes(ListNodesRequest::default()).await?.into_inner().nodes;
-    let managers = nodes.iter().filter(|node| node.manager_status.is_some()).count();
+    let nodes = machines::present_all(nodes);
+    let managers = nodes.iter().filter_map(|node| {
+        Some(json!({ "NodeID": node.id, "Addr": node.manager_status.as_ref()?.addr }))
+    });
+    let managers = managers.collect();
     let cluster = cluster(&mut swarm).await?;
     Ok((nodes.len(), managers, json!(ClusterInfo::from(&cluster))))
 }

@@ -21,14 +21,6 @@ pub async fn answer(
     request: Request,
 ) -> Result<Response, ApiError> {
     if let Some(engine) = &context.engine {
-        // A container may be about to use a network of the swarm.
-        let path = request.uri().path();
-        if request.method() == Method::POST
-            && (path.starts_with("/containers/") || path.starts_with("/networks/"))
-            && let Some(membership) = context.membership.get()
-        {
-            membership.settled().await;
-        }
         return engine.pass(request).await;
     }
     let path: Vec<&str> = request.uri().path().split('/').skip(1).collect();

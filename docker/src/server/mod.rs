@@ -17,7 +17,6 @@ mod info;
 mod list;
 mod local;
 mod logs;
-mod membership;
 mod names;
 mod network_owner;
 mod networks;
@@ -31,6 +30,7 @@ mod secrets;
 mod serve;
 mod services;
 mod state;
+mod stock_swarm;
 mod swarm;
 mod swarm_networks;
 mod system;
@@ -40,11 +40,7 @@ mod tests;
 pub mod tls;
 mod version;
 
-use std::{
-    convert::Infallible,
-    path::Path,
-    sync::{Arc, OnceLock},
-};
+use std::{convert::Infallible, path::Path, sync::Arc};
 
 use axum::{
     Router,
@@ -53,21 +49,17 @@ use axum::{
     routing::get,
 };
 use http::{StatusCode, header::LOCATION};
-use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 use tower::ServiceExt as _;
 
 pub use serve::{serve, serve_with};
 
-use self::{engine::Engine, error::ApiError, membership::Membership};
+use self::{engine::Engine, error::ApiError};
 use crate::backend::{Backend, Swarm};
 
 /// What all handlers share.
 struct Context {
     backend: Backend,
     engine: Option<Engine>,
-    /// Set if the engine follows the daemon into its swarm.
-    membership: OnceLock<Membership>,
     all_tasks: list::Turns,
 }
 
@@ -89,12 +81,7 @@ impl Server {
     /// Answers with the services of `backend`, and with the engine behind a socket where the swarm is not concerned.
     pub fn new(backend: Backend, engine: Option<&Path>) -> Server {
         let engine = engine.map(Engine::new);
-        let context = Arc::new(Context {
-            backend,
-            engine,
-            membership: OnceLock::new(),
-            all_tasks: list::Turns::new(),
-        });
+        let context = Arc::new(Context { backend, engine, all_tasks: list::Turns::new() });
         let router = Router::new()
             .route("/_ping", get(system::ping).head(system::ping))
             .route("/events", get(events::events))
@@ -115,21 +102,6 @@ impl Server {
         Server { context, router }
     }
 
-    /// Keeps the engine a worker of the swarm that the daemon is in, until `shutdown`. `daemon` changes with the daemon's
-    /// state.
-    pub async fn keep_engine_in_swarm<T>(
-        self,
-        daemon: watch::Receiver<T>,
-        shutdown: CancellationToken,
-    ) {
-        let Context { backend, engine, membership, .. } = &*self.context;
-        if let Some(engine) = engine {
-            let membership =
-                membership.get_or_init(|| Membership::new(backend.clone(), engine.clone()));
-            shutdown.run_until_cancelled(membership.run(daemon)).await;
-        }
-    }
-
     /// Answers one request. Errors are answers too.
     pub async fn answer(self, mut request: Request) -> Result<Response, Infallible> {
         let moved = path::take(&mut request).and_then(|moved| match moved {
@@ -137,7 +109,10 @@ impl Server {
             moved => Ok(moved),
         });
         let mut response = match moved {
-            Ok(None) => self.router.oneshot(request).await?,
+            Ok(None) => match stock_swarm::engine_for(&self.context, request.uri().path()).await {
+                Some(engine) => engine.pass(request).await.into_response(),
+                None => self.router.oneshot(request).await?,
+            },
             Ok(Some(to)) => (StatusCode::MOVED_PERMANENTLY, [(LOCATION, to)]).into_response(),
             Err(error) => error.into_response(),
         };

@@ -9,8 +9,8 @@ use axum::{
     routing::{get, post},
 };
 use skep_proto::swarmkit::{
-    self, ListNodesRequest, NodeRole, RemoveNodeRequest, UpdateNodeRequest, Version,
-    list_nodes_request::Filters, node_spec::Membership,
+    self, ListNodesRequest, NodeRole, UpdateNodeRequest, Version, list_nodes_request::Filters,
+    node_spec::Membership,
 };
 
 use super::{
@@ -18,7 +18,7 @@ use super::{
     version::ApiVersion,
 };
 use crate::{
-    json,
+    json, machines,
     shapes::{Node, NodeSpec},
 };
 
@@ -47,8 +47,14 @@ async fn list(
         memberships: filters.words("membership", Membership::from_str_name)?,
         ..Default::default()
     };
-    let request = ListNodesRequest { filters: Some(filters) };
-    let found = swarm.list_nodes(request).await?.map(|found| found.nodes);
+    // The reply to a full list carries the permit that limits concurrent long lists.
+    let found = match filters == Filters::default() {
+        true => {
+            let all = swarm.list_nodes(ListNodesRequest::default()).await?;
+            all.map(|all| machines::present_all(all.nodes))
+        }
+        false => machines::list(&mut swarm, filters).await?.into(),
+    };
     list::answer(found, move |nodes| list::json(nodes.iter().map(|node| shape(node, version))))
         .await
 }
@@ -84,7 +90,7 @@ async fn update(
         node_version: Some(Version { index: version }),
         spec: Some(spec),
     };
-    swarm.update_node(request).await?;
+    machines::update(&mut swarm, request).await?;
     Ok(())
 }
 
@@ -95,7 +101,6 @@ async fn remove(
 ) -> Result<(), ApiError> {
     let mut swarm = context.swarm().await?;
     let node = find::<swarmkit::Node>(&mut swarm, &id).await?;
-    let request = RemoveNodeRequest { node_id: node.id, force: parameters.flag("force") };
-    swarm.remove_node(request).await?;
+    machines::remove(&mut swarm, &node.id, &id, parameters.flag("force")).await?;
     Ok(())
 }

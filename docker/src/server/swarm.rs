@@ -23,14 +23,13 @@ use super::{
     Context,
     body::Sent,
     error::ApiError,
-    membership::JoinWishes,
     parameters::Parameters,
     reply::Json,
     state::{self, NOT_IN_SWARM},
 };
 use crate::{
     backend::Swarm,
-    json,
+    json, machines,
     shapes::{self, InitRequest, JoinRequest, JoinTokens, SpecError, SwarmSpec, UnlockRequest},
 };
 
@@ -81,18 +80,18 @@ async fn init(State(context): State<Arc<Context>>, Sent(body): Sent) -> Result<R
     refuse_name(&request.spec)?;
     let mut asked = skep::InitRequest::from(&request);
     asked.availability = availability_of_daemon(asked.availability)?;
-    wish(&context, &request.availability, &request.data_path_addr, "");
-    let made = context.backend.daemon().init(asked).await;
-    let made = made.map_err(ApiError::of_daemon)?.into_inner();
+    context.backend.daemon().init(asked).await.map_err(ApiError::of_daemon)?;
     let rest = request.spec;
     if rest != SwarmSpec::default() {
         merge(&mut context.backend.control(), rest).await?;
     }
     let mut swarm = context.backend.control();
-    let ready = wait_until_ready(&mut swarm, &made.node_id);
+    let status = state::status(&context.backend).await?;
+    let node_id = machines::own_id(&status);
+    let ready = wait_until_ready(&mut swarm, node_id);
     // Without it the swarm is there all the same.
     let _ = timeout(START_TIME_MAX, ready).await;
-    Ok(Json(made.node_id).into_response())
+    Ok(Json(node_id).into_response())
 }
 
 /// The node changes when it reports itself. A client that updates it right after this must not be out of sequence.
@@ -134,17 +133,6 @@ fn refuse_name(spec: &SwarmSpec) -> Result<(), ApiError> {
     }
 }
 
-/// Remembers what the client says for the engine of this machine.
-fn wish(context: &Context, availability: &str, data_path_addr: &str, token: &str) {
-    if let Some(membership) = context.membership.get() {
-        membership.set_wishes(JoinWishes {
-            availability: availability.to_owned(),
-            data_path_addr: data_path_addr.to_owned(),
-            token: token.to_owned().into(),
-        });
-    }
-}
-
 /// Merges a spec into that of a swarm that has just begun.
 async fn merge(swarm: &mut Swarm, rest: SwarmSpec<'_>) -> Result<(), ApiError> {
     let began = Instant::now();
@@ -169,7 +157,6 @@ async fn join(State(context): State<Arc<Context>>, Sent(body): Sent) -> Result<(
     if request.remote_addrs.is_empty() {
         return Err(ApiError::bad_request("at least 1 RemoteAddr is required to join"));
     }
-    wish(&context, &request.availability, &request.data_path_addr, &request.join_token);
     let mut asked = skep::JoinRequest::from(request);
     asked.availability = availability_of_daemon(asked.availability)?;
     let joined = context.backend.daemon().join(asked).await;
@@ -191,13 +178,6 @@ async fn leave(
         return Err(ApiError::unavailable(NO_SWARM_TO_LEAVE));
     }
     let force = parameters.flag("force");
-    match context.membership.get() {
-        Some(membership) => membership.leave_after(leave_daemon(&context, force)).await,
-        None => leave_daemon(&context, force).await,
-    }
-}
-
-async fn leave_daemon(context: &Context, force: bool) -> Result<(), ApiError> {
     match context.backend.daemon().leave(LeaveRequest { force }).await {
         Ok(_) => Ok(()),
         // A manager that the quorum may need; the text says what to do.

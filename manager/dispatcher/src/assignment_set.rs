@@ -23,6 +23,7 @@ use skep_store::{By, Tables};
 use super::{
     assignment_queue::{Dirty, TaskChange},
     dependencies::{self, Dependencies},
+    docker_socket,
 };
 
 /// Changes in one incremental message: enough for a burst, and processed quickly. The rest follows in the next one.
@@ -146,7 +147,7 @@ impl AssignmentSet {
         // Skip a change that the last message included, or that the node reported itself.
         if sent != Some(version) && (sent.is_none() || task_change != TaskChange::Ended) {
             self.tasks.insert(id, version);
-            changes.update(Item::Task(Task::clone(task)));
+            changes.update(Item::Task(docker_socket::assigned(tables, task)));
         }
         false
     }
@@ -192,7 +193,11 @@ impl AssignmentSet {
 /// The tasks that a node must know: those that were assigned to it, ended ones too.
 pub(super) fn tasks(tables: &Tables, node: &NodeId) -> Vec<Task> {
     let assigned = |task: &&Arc<Task>| state(task) >= TaskState::Assigned as i32;
-    tables.find::<Task>(By::Node(*node)).filter(assigned).map(|task| Task::clone(task)).collect()
+    tables
+        .find::<Task>(By::Node(*node))
+        .filter(assigned)
+        .map(|task| docker_socket::assigned(tables, task))
+        .collect()
 }
 
 /// The changes of one message: dependencies first, then tasks, then removals.

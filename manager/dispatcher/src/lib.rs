@@ -24,6 +24,7 @@ mod assignment_tests;
 mod brake;
 mod deferred;
 mod dependencies;
+mod docker_socket;
 mod engine_probe;
 mod fan_out;
 mod leadership;

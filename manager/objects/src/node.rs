@@ -4,6 +4,7 @@ use skep_proto::{
     pairing,
     swarmkit::{Node, NodeDescription, NodeRole},
 };
+use skep_store::Tables;
 
 /// Prefix of the engine version that our own nodes report; they run no engine.
 const OURS: &str = "skep-";
@@ -25,4 +26,21 @@ pub fn is_paired_daemon(node: &Node) -> bool {
 /// Whether the node, with this description, can run tasks: our own managers and paired daemons run none.
 pub fn runs_tasks(node: &Node, description: Option<&NodeDescription>) -> bool {
     !(is_ours(description) && (node.role() == NodeRole::Manager || is_paired_daemon(node)))
+}
+
+/// Whether the node is known to run a program that does not know pairs: a Docker Engine, or Skep 0.1.0.
+pub fn ignores_pairs(node: &Node) -> bool {
+    let engine = node.description.as_ref().and_then(|description| description.engine.as_ref());
+    engine
+        .is_some_and(|engine| engine.engine_version.strip_prefix(OURS).is_none_or(|v| v == "0.1.0"))
+}
+
+/// The role that the operator has asked for.
+pub fn desired_role(node: &Node) -> NodeRole {
+    node.spec.as_ref().map_or(NodeRole::Worker, |spec| spec.desired_role())
+}
+
+/// One node for each machine: all but the paired daemons.
+pub fn machines(tables: &Tables) -> impl Iterator<Item = &Node> {
+    tables.all::<Node>().map(|node| &**node).filter(|node| !is_paired_daemon(node))
 }

@@ -24,12 +24,11 @@ pub(super) fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> b
         return false;
     }
     let (Some(wanted), Some(own)) = (wanted, task.spec.as_ref()) else { return true };
-    if node.is_some_and(|node| meets_constraints(service, node))
-        && *wanted == with_constraints_of(own, wanted)
-    {
-        return false;
-    }
-    !has_its_image(task) || *wanted != with_pull_options_of(own, wanted)
+    let own = match node.is_some_and(|node| meets_constraints(service, node)) {
+        true => &with_constraints_of(own, wanted),
+        false => &**own,
+    };
+    **wanted != *own && (!has_its_image(task) || *wanted != with_pull_options_of(own, wanted))
 }
 
 fn with_constraints_of(spec: &TaskSpec, other: &TaskSpec) -> TaskSpec {
@@ -97,6 +96,7 @@ mod tests {
             ("another login, image not there", spec("v1", "me", ""), 2, TaskState::Preparing, true),
             ("constraints that its node meets", spec("v1", "", "node.id == n1"), 2, running, false),
             ("constraints that it does not", spec("v1", "", "node.id != n1"), 2, running, true),
+            ("constraints and a login", spec("v1", "new", "node.id == n1"), 2, running, false),
             ("constraints and an image", spec("v2", "", "node.id == n1"), 2, running, true),
         ] {
             let service = Service {

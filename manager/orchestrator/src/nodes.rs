@@ -4,7 +4,7 @@ use skep_objects::service::lost_after;
 use skep_proto::swarmkit::{
     Node, Service, node_spec::Availability, node_status::State, service_spec::Mode,
 };
-use skep_scheduler::placement::Constraints;
+use skep_scheduler::placement::{Constraints, can_run_tasks};
 
 use super::unix_micros::UnixMicros;
 
@@ -15,7 +15,7 @@ pub(super) fn is_lost(node: Option<&Node>) -> bool {
 
 /// Whether the node should have no tasks: it is removed, down or drained. A node in an unknown state keeps them.
 pub(super) fn is_unavailable(node: Option<&Node>) -> bool {
-    node.is_none_or(|node| is_lost(Some(node)) || is_drained(node))
+    node.is_none_or(|node| is_lost(Some(node)) || is_drained(node) || !can_run_tasks(node))
 }
 
 /// Until when the service waits for a node that is down, before its tasks there are replaced. `None` if it does not wait.

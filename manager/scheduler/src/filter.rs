@@ -8,7 +8,7 @@ use skep_proto::swarmkit::Node;
 
 use super::{
     nodes::NodeInfo,
-    requirements::{PluginKind, RequiredPlugin, Requirements},
+    requirements::{PluginKind, RequiredPlugin, Requirements, includes_ingress},
 };
 use crate::placement::platform_matches;
 
@@ -32,11 +32,13 @@ pub enum Filter {
     MaxReplicas,
     /// It can mount the cluster volumes.
     Volumes,
+    /// It has an address in the ingress network, if the task publishes ports there.
+    Ingress,
 }
 
 impl Filter {
     /// Every filter, in order.
-    pub const ALL: [Filter; 8] = [
+    pub const ALL: [Filter; 9] = [
         Filter::Ready,
         Filter::Resources,
         Filter::Plugins,
@@ -45,12 +47,13 @@ impl Filter {
         Filter::HostPorts,
         Filter::MaxReplicas,
         Filter::Volumes,
+        Filter::Ingress,
     ];
 
     /// Whether the result depends on the node object and the spec alone, not on what runs on the node.
     fn is_static(self) -> bool {
         match self {
-            Filter::Plugins | Filter::Constraints | Filter::Platform => true,
+            Filter::Plugins | Filter::Constraints | Filter::Platform | Filter::Ingress => true,
             Filter::Ready
             | Filter::Resources
             | Filter::HostPorts
@@ -70,6 +73,7 @@ impl Filter {
             Filter::HostPorts => "host-ports",
             Filter::MaxReplicas => "max-replicas",
             Filter::Volumes => "volumes",
+            Filter::Ingress => "ingress",
         }
     }
 
@@ -86,6 +90,7 @@ impl Filter {
             Filter::Platform => format!("unsupported platform on {count} {nodes}"),
             Filter::HostPorts => format!("host-mode port already in use on {count} {nodes}"),
             Filter::MaxReplicas => "max replicas per node limit exceed".to_owned(),
+            Filter::Ingress => format!("no address in the ingress network on {count} {nodes}"),
             Filter::Volumes => {
                 format!("cannot fulfill requested CSI volume mounts on {count} {nodes}")
             }
@@ -110,6 +115,9 @@ impl Filter {
             }
             // Cluster volumes are not supported yet.
             Filter::Volumes => requirements.cluster_volumes.is_empty(),
+            Filter::Ingress => {
+                !requirements.ingress || includes_ingress(&node.object().attachments)
+            }
         }
     }
 }

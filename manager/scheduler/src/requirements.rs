@@ -2,9 +2,10 @@
 
 use skep_proto::{
     ids::Id,
+    network::is_ingress,
     swarmkit::{
-        ContainerSpec, Mount, Platform, Task, mount::Type, placement_preference::Preference,
-        port_config::PublishMode, task_spec::Runtime,
+        ContainerSpec, Mount, NetworkAttachment, Platform, Task, mount::Type,
+        placement_preference::Preference, port_config::PublishMode, task_spec::Runtime,
     },
 };
 
@@ -106,6 +107,8 @@ pub struct Requirements {
     pub preferences: Vec<String>,
     /// Cluster volumes, by name.
     pub cluster_volumes: Vec<String>,
+    /// Whether the task is attached to the ingress network.
+    pub ingress: bool,
 }
 
 impl Requirements {
@@ -129,8 +132,14 @@ impl Requirements {
             plugins: plugins(task, container),
             preferences: placement.map(|p| preferences(&p.preferences)).unwrap_or_default(),
             cluster_volumes: mounts(container, Type::Cluster).map(|m| m.source.clone()).collect(),
+            ingress: includes_ingress(&task.networks),
         }
     }
+}
+
+/// Whether one of the attachments is to the ingress network.
+pub fn includes_ingress(attachments: &[NetworkAttachment]) -> bool {
+    attachments.iter().any(|attachment| attachment.network.as_deref().is_some_and(is_ingress))
 }
 
 /// The task's host ports: the allocated ones, or else those of the spec.

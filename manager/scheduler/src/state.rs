@@ -154,6 +154,10 @@ impl SchedulerState {
 
     /// Adds or updates a node.
     pub fn put_node(&mut self, id: NodeId, node: Arc<Node>) {
+        // Explanations count machines, and the engine's node stands for this one.
+        if skep_objects::node::is_paired_daemon(&node) {
+            return self.remove_node(id);
+        }
         let tasks = &self.tasks;
         let index = self.nodes.put(id, node, |task| usage(tasks, task));
         self.touch(index);

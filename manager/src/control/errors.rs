@@ -37,6 +37,9 @@ pub enum ControlError {
     /// The state of the cluster does not allow it.
     #[error("{0}")]
     Precondition(String),
+    /// The caller may not do this.
+    #[error("{0}")]
+    Denied(String),
     /// A member that should be there is not.
     #[error("{0}")]
     Absent(String),
@@ -87,6 +90,7 @@ impl ControlError {
             ControlError::Invalid(Invalid::Forbidden(_)) => Code::PermissionDenied,
             ControlError::NotFound { .. } | ControlError::Absent(_) => Code::NotFound,
             ControlError::Exists { .. } => Code::AlreadyExists,
+            ControlError::Denied(_) => Code::PermissionDenied,
             ControlError::Precondition(_) => Code::FailedPrecondition,
             // Peers know a stale version by its text; its code is what an error without one gets.
             ControlError::Store(StoreError::OutOfSequence { .. }) => Code::Unknown,

@@ -128,7 +128,10 @@ impl ControlService {
 }
 
 /// The object with this id, which the request must name.
-fn wanted<'a, T: Object>(tables: &'a Tables, id: &str) -> Result<&'a Arc<T>, ControlError> {
+pub(crate) fn wanted<'a, T: Object>(
+    tables: &'a Tables,
+    id: &str,
+) -> Result<&'a Arc<T>, ControlError> {
     if id.is_empty() {
         return Err(ControlError::argument(format!("the id of the {} must be provided", T::KIND)));
     }

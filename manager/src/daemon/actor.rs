@@ -13,6 +13,7 @@ use super::State;
 use crate::{
     backup::schedule::ScheduleStatus,
     config::{Address, Config},
+    local_engine::{EngineJoinOptions, LocalEngine},
     node::{
         FolderLock, JoinPlan, NewClusterOptions, Node, NodeError, NodeExit, NodeFiles, NodeTask,
         RestorePlan, StartMode, is_specific,
@@ -78,17 +79,21 @@ pub struct InitOptions {
     pub force_new_cluster: bool,
     /// Overrides the configured availability.
     pub availability: Option<node_spec::Availability>,
+    /// Address or interface of the paired engine for overlay traffic.
+    pub data_path_addr: String,
     /// Settings of the new cluster.
     pub cluster: NewClusterOptions,
 }
 
 /// How to join a cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct JoinOptions {
     /// `host:port` of managers, tried in order.
     pub remotes: Vec<String>,
     /// The join token.
     pub token: String,
+    /// Address or interface of the paired engine for overlay traffic.
+    pub data_path_addr: String,
     /// Overrides the configured advertise address.
     pub advertise: Option<Address>,
     /// Overrides the configured availability.
@@ -173,24 +178,65 @@ impl Daemon {
         &self.schedule
     }
 
+    /// The Docker Engine of this machine.
+    pub fn engine(&self) -> Option<&LocalEngine> {
+        self.config.engine.get()
+    }
+
     /// Creates a cluster. Continues if the future is dropped.
-    pub async fn init(&self, options: InitOptions) -> Result<Arc<Node>, DaemonError> {
-        self.ask(|reply| Request::Init(Box::new(options), reply)).await
+    pub async fn init(&self, mut options: InitOptions) -> Result<Arc<Node>, DaemonError> {
+        self.prepare_engine(&mut options.availability, &options.data_path_addr, "");
+        self.ask_with_engine(|reply| Request::Init(Box::new(options), reply)).await
     }
 
     /// Joins a cluster. Continues if the future is dropped.
-    pub async fn join(&self, options: JoinOptions) -> Result<Arc<Node>, DaemonError> {
-        self.ask(|reply| Request::Join(Box::new(options), reply)).await
+    pub async fn join(&self, mut options: JoinOptions) -> Result<Arc<Node>, DaemonError> {
+        self.prepare_engine(&mut options.availability, &options.data_path_addr, &options.token);
+        self.ask_with_engine(|reply| Request::Join(Box::new(options), reply)).await
     }
 
     /// Restores a cluster from a backup. Continues if the future is dropped.
-    pub async fn restore(&self, request: RestoreRequest) -> Result<Arc<Node>, DaemonError> {
+    pub async fn restore(&self, mut request: RestoreRequest) -> Result<Arc<Node>, DaemonError> {
+        self.prepare_engine(&mut request.availability, "", "");
         self.ask(|reply| Request::Restore(Box::new(request), reply)).await
     }
 
     /// Leaves the cluster and deletes the node's state.
     pub async fn leave(&self, force: bool) -> Result<(), DaemonError> {
-        self.ask(|reply| Request::Leave { force, reply }).await
+        // Only an engine that was seen in this swarm leaves with the daemon.
+        self.wait_for_engine().await;
+        self.ask_with_engine(|reply| Request::Leave { force, reply }).await
+    }
+
+    /// With an engine, the availability is that of the engine's node, which gets the tasks.
+    fn prepare_engine(
+        &self,
+        availability: &mut Option<node_spec::Availability>,
+        data_path_addr: &str,
+        token: &str,
+    ) {
+        if let (Some(engine), State::Inactive { .. }) = (self.engine(), self.state()) {
+            engine.set_options(EngineJoinOptions {
+                availability: availability.take().unwrap_or_default(),
+                data_path_addr: data_path_addr.to_owned(),
+                token: token.trim().to_owned().into(),
+            });
+        }
+    }
+
+    async fn ask_with_engine<T>(
+        &self,
+        request: impl FnOnce(Reply<T>) -> Request,
+    ) -> Result<T, DaemonError> {
+        let answer = self.ask(request).await?;
+        self.wait_for_engine().await;
+        Ok(answer)
+    }
+
+    async fn wait_for_engine(&self) {
+        if let Some(engine) = self.engine() {
+            engine.follow().await;
+        }
     }
 
     /// Opens a locked daemon.

@@ -7,6 +7,7 @@
 mod actor;
 mod service;
 mod state;
+mod status;
 
 pub use actor::{Daemon, DaemonError, InitOptions, JoinOptions, RestoreRequest};
 pub use service::{DaemonService, advertise, availability};

@@ -6,9 +6,9 @@ use skep_ca::UnlockKey;
 use skep_proto::{
     prost_types,
     skep::{
-        DaemonState, GetKeysRequest, GetKeysResponse, GetStatusRequest, GetStatusResponse,
-        InitRequest, InitResponse, JoinRequest, JoinResponse, LeaveRequest, LeaveResponse,
-        UnlockRequest, UnlockResponse, daemon_server,
+        GetKeysRequest, GetKeysResponse, GetStatusRequest, GetStatusResponse, InitRequest,
+        InitResponse, JoinRequest, JoinResponse, LeaveRequest, LeaveResponse, UnlockRequest,
+        UnlockResponse, daemon_server,
     },
     swarmkit::node_spec,
 };
@@ -90,32 +90,7 @@ impl daemon_server::Daemon for DaemonService {
         &self,
         _: Request<GetStatusRequest>,
     ) -> Result<Response<GetStatusResponse>, Status> {
-        let config = self.daemon.config();
-        let mut response = GetStatusResponse {
-            version: env!("CARGO_PKG_VERSION").into(),
-            hostname: config.hostname.clone(),
-            listen_addr: config.listen_or_default().to_string(),
-            advertise_addr: config.configured_advertise().unwrap_or_default(),
-            ..Default::default()
-        };
-        let state = match self.daemon.state() {
-            State::Inactive { reason } => {
-                response.error = reason.unwrap_or_default();
-                DaemonState::Inactive
-            }
-            State::Pending => DaemonState::Pending,
-            State::Locked => DaemonState::Locked,
-            State::Failed(error) => {
-                response.error = error;
-                DaemonState::Error
-            }
-            State::Active(node) => {
-                node.describe(&mut response);
-                DaemonState::Active
-            }
-        };
-        response.set_state(state);
-        Ok(Response::new(response))
+        Ok(Response::new(self.daemon.status()))
     }
 
     async fn init(&self, request: Request<InitRequest>) -> Result<Response<InitResponse>, Status> {
@@ -140,6 +115,7 @@ impl daemon_server::Daemon for DaemonService {
             advertise: advertise(&request.advertise_addr)?,
             force_new_cluster: request.force_new_cluster,
             availability: availability(&request.availability)?,
+            data_path_addr: request.data_path_addr,
             cluster,
         };
         let node = self.daemon.init(options).await?;
@@ -171,6 +147,7 @@ impl daemon_server::Daemon for DaemonService {
             token: request.token,
             advertise: advertise(&request.advertise_addr)?,
             availability: availability(&request.availability)?,
+            data_path_addr: request.data_path_addr,
         };
         let node = self.daemon.join(options).await?;
         let identity = node.identity();

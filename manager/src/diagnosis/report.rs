@@ -17,8 +17,8 @@ use tokio::{sync::watch, time::timeout};
 
 use super::connections;
 use crate::{
-    gossip::GossipPortHolder, leader::LeaderServices, logging::recent, metrics,
-    networks::shortages, node::RaftAdminService, socket_mounts::SocketMounts,
+    gossip::GossipPortHolder, leader::LeaderServices, local_engine::EngineHandle, logging::recent,
+    metrics, networks::shortages, node::RaftAdminService,
 };
 
 /// How long the machine may take: a disk that is slower than this does not work.
@@ -37,8 +37,8 @@ pub struct Reporter {
     pub known_managers: Vec<ManagerPeer>,
     /// The manager, if one runs.
     pub manager: Option<ManagerParts>,
-    /// The containers that mount a Docker socket.
-    pub socket_mounts: SocketMounts,
+    /// The state of the local Docker Engine.
+    pub engine: EngineHandle,
 }
 
 /// What a manager reports from.
@@ -66,14 +66,18 @@ impl Reporter {
     pub async fn report(&self, request: &DiagnosisReportRequest) -> DiagnosisReport {
         let raft = self.manager.as_ref().map(|manager| manager.raft.status());
         let others = self.others(raft.as_ref());
-        let (machine, connections, socket_mounts) =
-            tokio::join!(self.machine(), connections::check(&others), self.socket_mounts.report());
+        let (machine, connections, socket_mounts) = tokio::join!(
+            self.machine(),
+            connections::check(&others),
+            self.engine.socket_mounts.report()
+        );
         let mut report = DiagnosisReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             node_id: self.node_id(),
             machine: Some(machine),
             connections,
             socket_mounts,
+            engine_problem: self.engine.get().and_then(|own| own.problem()).unwrap_or_default(),
             log: recent::newest(request.log_bytes_max as usize),
             ..Default::default()
         };

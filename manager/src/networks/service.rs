@@ -14,7 +14,7 @@ use skep_proto::{
         NetworkShortagesResponse, NetworkUsageRequest, NetworkUsageResponse, WaitingNodes,
         networks_server::Networks,
     },
-    swarmkit::{Network, Node, Service, Task},
+    swarmkit::{Network, Service, Task},
 };
 use skep_raft_group::RaftGroup;
 use skep_store::{Store, Tables};
@@ -108,7 +108,7 @@ pub(super) fn checked(tables: &Tables) -> NetworkCheckResponse {
         networks_total: tables.count::<Network>() as u64,
         services_total: tables.count::<Service>() as u64,
         tasks_total: tables.count::<Task>() as u64,
-        nodes_total: tables.count::<Node>() as u64,
+        nodes_total: skep_objects::node::machines(tables).count() as u64,
     }
 }
 

@@ -45,7 +45,7 @@ use crate::{
     diagnosis::{DiagnosisService, Reporter},
     gossip,
     leader::{LeaderServices, defaults::ClusterSeed},
-    socket_mounts::SocketMounts,
+    local_engine::EngineHandle,
 };
 
 /// The configuration of a manager.
@@ -60,8 +60,8 @@ pub struct ManagerConfig {
     pub clock: Clock,
     /// Folder of the raft log.
     pub raft_dir: PathBuf,
-    /// The containers that mount a Docker socket, for reports.
-    pub socket_mounts: SocketMounts,
+    /// The state of the local Docker Engine, for reports.
+    pub engine: EngineHandle,
     /// The remote listener, bound.
     pub remote: Remote,
     /// `host:port` for the others; a joiner may leave the host unspecified, the leader then fills it in.
@@ -171,7 +171,7 @@ impl Manager {
             keyring,
             clock,
             raft_dir,
-            socket_mounts,
+            engine,
             remote,
             advertise,
             availability,
@@ -185,7 +185,7 @@ impl Manager {
             node: Some((security.clone(), key_file.clone())),
             known_managers: Vec::new(),
             manager: None,
-            socket_mounts,
+            engine,
         };
         let frontend =
             Frontend::listen(security, clock, remote, advertise, reporter, remotes, &stop).await?;

@@ -37,9 +37,17 @@ use std::{
 
 use skep_agent::Remotes;
 use skep_allocator::ipam::DefaultPools;
-use skep_ca::{Identity, JoinToken, KeyFile, Role, SecurityConfig, UnlockKey};
-use skep_proto::skep::{GetKeysResponse, GetStatusResponse, ManagerPeer};
+use skep_ca::{
+    Identity, JoinToken, KeyFile, PeerName, Role, SecurityConfig, UnlockKey,
+    connect::{ConnectError, Dial},
+};
+use skep_proto::{
+    pairing,
+    skep::{GetKeysResponse, GetStatusResponse, ManagerPeer},
+    swarmkit,
+};
 use tokio::sync::watch;
+use tonic::transport::Channel;
 
 pub use address::is_specific;
 pub use error::{NodeError, chain};
@@ -258,6 +266,19 @@ impl Node {
         self.remotes.watch().borrow().iter().map(peer).collect()
     }
 
+    /// Connects to one of the known managers.
+    pub async fn connect_to_manager(&self) -> Result<Channel, ConnectError> {
+        let addr = self.remotes.choose().map(|remote| remote.addr).unwrap_or_default();
+        Dial::new(self.security.client_config(), PeerName::Manager).connect(&addr).await
+    }
+
+    /// The node ID of the paired engine, as far as this node's own manager knows it.
+    pub fn paired_engine(&self) -> Option<String> {
+        let view = self.manager()?.view();
+        let own = view.get::<swarmkit::Node>(&self.identity().node_id)?;
+        pairing::label(own, pairing::ENGINE_LABEL).map(str::to_owned)
+    }
+
     /// When the certificate expires, in seconds since 1970.
     pub fn certificate_not_after(&self) -> u64 {
         let (_, not_after) = self.security.credentials().validity();
@@ -279,6 +300,7 @@ impl Node {
     pub fn describe(&self, status: &mut GetStatusResponse) {
         let identity = self.identity();
         status.node_id = identity.node_id.to_string();
+        status.engine_node_id = self.paired_engine().unwrap_or_default();
         status.cluster_id = identity.cluster_id.to_string();
         status.role = identity.role.organizational_unit().to_owned();
         status.certificate_not_after =

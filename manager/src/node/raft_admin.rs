@@ -5,6 +5,7 @@ use std::time::Duration;
 use skep_api::{ChannelPool, ManagerKind, manager_kind};
 use skep_objects::names;
 use skep_proto::{
+    pairing::{DAEMON_LABEL, label},
     skep::{
         GetRaftStatusRequest, GetRaftStatusResponse, RaftPeer, TransferLeadershipRequest,
         TransferLeadershipResponse, raft_admin_client::RaftAdminClient, raft_admin_server,
@@ -91,6 +92,10 @@ impl RaftAdminService {
 /// A member by node id, unique prefix of one, host name or raft id in hexadecimal.
 fn find_member(status: &RaftStatus, tables: &Tables, target: &str) -> Result<RaftId, NodeError> {
     let hostname = |node_id: &str| hostname(tables, node_id);
+    // Clients know a paired manager by the ID of its engine.
+    let is_member = status.members.members().any(|member| member.node_id == target);
+    let engine = tables.get_text::<NodeObject>(target).filter(|_| !is_member);
+    let target = engine.and_then(|node| label(node, DAEMON_LABEL)).unwrap_or(target);
     let exact: Vec<_> = status
         .members
         .members()

@@ -6,9 +6,9 @@ use skep_proto::{
     skep::{
         backups_server::BackupsServer, diagnosis_server::DiagnosisServer,
         former_members_server::FormerMembersServer, moves_server::MovesServer,
-        networks_server::NetworksServer, raft_admin_server::RaftAdminServer,
-        scheduling_server::SchedulingServer, sessions_server::SessionsServer,
-        summaries_server::SummariesServer,
+        networks_server::NetworksServer, pairing_server::PairingServer,
+        raft_admin_server::RaftAdminServer, scheduling_server::SchedulingServer,
+        sessions_server::SessionsServer, summaries_server::SummariesServer,
     },
     swarmkit::{
         ca_server::CaServer, control_server::ControlServer, dispatcher_server::DispatcherServer,
@@ -27,6 +27,7 @@ use crate::{
     leader::ManagerContext,
     moves::MovesService,
     networks::NetworksService,
+    pairing::PairingService,
     scheduling::SchedulingService,
     watch::WatchService,
 };
@@ -104,6 +105,7 @@ fn common(
             context.group.clone(),
             context.services.allocator.clone(),
         )))
+        .add_service(PairingServer::new(PairingService::new(context.store.clone())))
         .add_service(RaftAdminServer::new(admin.clone()))
         .add_service(DiagnosisServer::new(diagnosis.clone()))
 }

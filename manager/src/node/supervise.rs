@@ -390,7 +390,7 @@ impl Supervisor {
             keyring: keyring(key_file).await?,
             clock: clock.clone(),
             raft_dir: files.raft(),
-            socket_mounts: config.socket_mounts.clone(),
+            engine: config.engine.clone(),
             remote,
             advertise,
             availability: config.availability,

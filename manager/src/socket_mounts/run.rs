@@ -146,7 +146,7 @@ struct Passes {
 
 impl Passes {
     async fn run(&mut self, started: &Notify, changed: &Notify) {
-        let reports = self.daemon.config().socket_mounts.clone();
+        let reports = self.daemon.config().engine.socket_mounts.clone();
         let mut requested = reports.0.requested.subscribe();
         let mut interval = INTERVAL_MIN;
         loop {

@@ -3,6 +3,7 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use prost::Message;
+use skep_proto::role_constraint::as_written;
 use skep_proto::swarmkit::{
     Object as WireObject, Secret, Version, WatchActionKind, WatchMessage, object::Object as Of,
     watch_message,
@@ -39,7 +40,9 @@ pub(super) fn messages(commit: &Commit, old: bool) -> VecDeque<WatchMessage> {
 pub(super) fn wire_event(event: &Event, old: bool) -> watch_message::Event {
     match event {
         Event::Node(change) => one(change, old, |node| Of::Node(node.clone())),
-        Event::Service(change) => one(change, old, |service| Of::Service(service.clone())),
+        Event::Service(change) => {
+            one(change, old, |service| Of::Service(as_written(service.clone())))
+        }
         Event::Task(change) => one(change, old, |task| Of::Task(task.clone())),
         Event::Network(change) => one(change, old, |network| Of::Network(network.clone())),
         Event::Cluster(change) => one(change, old, |cluster| Of::Cluster(redact::cluster(cluster))),

@@ -6,15 +6,9 @@ use crate::machine::{ENGINE_LIMIT, Machine};
 
 const NODES: &[&str] =
     &["node", "ls", "--format", "{{.Status}} {{.Availability}} {{.ManagerStatus}}"];
-/// The manager, and its engine.
-const BOTH: &str = "Ready Drain Leader\nReady Active";
+/// The manager and its engine are one node.
+const PAIRED: &str = "Ready Active Leader";
 const STATE: &str = "{{.Swarm.LocalNodeState}}";
-
-fn sorted(lines: &str) -> String {
-    let mut lines: Vec<&str> = lines.lines().map(str::trim).collect();
-    lines.sort_by_key(|line| !line.ends_with("Leader"));
-    lines.join("\n")
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_engine_follows_its_manager() {
@@ -38,7 +32,7 @@ async fn the_engine_follows_its_manager() {
 
     // Once it is free, it joins.
     engine(&machine, &["swarm", "leave", "--force"]);
-    machine.wait_for(NODES, |nodes| sorted(nodes) == BOTH).await;
+    machine.wait_for(NODES, |nodes| nodes == PAIRED).await;
     machine.wait_for(&warnings, |text| !text.contains("swarm")).await;
 
     // Tasks run there, and their containers are at the same socket.
@@ -70,9 +64,9 @@ async fn the_engine_follows_its_manager() {
         machine.engine().start().unwrap();
         machine.engine().wait_until_up().unwrap();
     });
-    machine.wait_for(NODES, |nodes| sorted(nodes) == BOTH).await;
+    machine.wait_for(NODES, |nodes| nodes == PAIRED).await;
 
-    // It leaves with the manager, and may come back at once: a container that needs the swarm waits for it.
+    // It leaves with the manager, and may come back at once.
     machine.docker(&["swarm", "leave", "--force"]).unwrap();
     assert_eq!(engine(&machine, &["info", "--format", STATE]), "inactive");
     assert_eq!(machine.docker(&["ps", "--all", "--quiet", "--filter", "name=app"]).unwrap(), "");
@@ -97,7 +91,7 @@ async fn the_engine_joins_where_its_daemon_joins() {
             nodes.lines().filter(|node| node.starts_with("Ready")).count() == expected
         }
     };
-    first.wait_for(NODES, ready(4)).await;
+    first.wait_for(NODES, ready(2)).await;
 
     // A daemon that was promoted knows the join token, so its engine may be reset.
     let node = second.docker(&["info", "--format", "{{.Swarm.NodeID}}"]).unwrap();

@@ -72,7 +72,7 @@ impl Member {
             availability: node_spec::Availability::Active,
             unlock_key_file: None,
             force_new_cluster: false,
-            socket_mounts: Default::default(),
+            engine: Default::default(),
         };
         let shutdown = CancellationToken::new();
         let (daemon, actor) = Daemon::start(config, clock.clone(), shutdown.clone()).unwrap();
@@ -106,12 +106,8 @@ impl Member {
 
     /// Joins the cluster of the manager at this address.
     pub async fn join_at(&self, addr: String, token: &str) -> Result<Arc<Node>, DaemonError> {
-        let options = JoinOptions {
-            remotes: vec![addr],
-            token: token.to_owned(),
-            advertise: None,
-            availability: None,
-        };
+        let options =
+            JoinOptions { remotes: vec![addr], token: token.to_owned(), ..JoinOptions::default() };
         self.daemon().join(options).await
     }
 

@@ -76,9 +76,9 @@ async fn problems_are_found_and_fixed_without_replacing_a_container() {
     let before = state(first);
     let (code, found) = check(first);
     assert_eq!(state(first), before, "it changes nothing");
-    assert_eq!(code, Some(1), "{found:?}");
+    assert_eq!(code, Some(0), "{found:?}");
     let severity = |id: &str| found.get(id).map(|finding| finding["Severity"].as_str().unwrap());
-    assert_eq!(severity("manager-constraint"), Some("blocks"), "{found:?}");
+    assert_eq!(severity("manager-constraint"), Some("note"), "{found:?}");
     assert_eq!(severity("quorum-margin"), Some("warns"), "{found:?}");
     assert_eq!(severity("swarm-port"), Some("warns"), "{found:?}");
     assert_eq!(severity("even-managers"), Some("note"), "{found:?}");

@@ -11,7 +11,7 @@ mod machine;
 mod managers;
 mod nodes;
 #[cfg(test)]
-mod samples;
+pub(super) mod samples;
 mod services;
 mod settings;
 pub mod socket_mounts;

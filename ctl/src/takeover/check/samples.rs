@@ -21,6 +21,7 @@ impl Default for Sample {
         Sample(Inventory {
             now: UNIX_EPOCH + Duration::from_secs(NOW),
             program: "docker",
+            is_dedicated: false,
             cluster: Cluster { spec: Some(ClusterSpec::default()), ..Default::default() },
             nodes: Vec::new(),
             services: Vec::new(),

@@ -14,6 +14,9 @@ fn node(name: &str, kind: Kind, role: NodeRole) -> Node {
         certified: role,
         ready: true,
         member,
+        partner: None,
+        is_manager_by_pair: false,
+        has_role_label: false,
     }
 }
 
@@ -224,4 +227,22 @@ fn no_demotion_loses_the_quorum() {
         }
     }
     assert!(demotions > 0);
+}
+
+#[test]
+fn an_undo_restores_constraints_under_a_skep_leader_and_leaves_no_labels() {
+    let mut view = swarm(1, 1);
+    view.nodes[0].partner = Some("s1".into());
+    (view.nodes[0].is_manager_by_pair, view.nodes[0].has_role_label) = (true, true);
+    let daemon = node("s2", Kind::Skep, NodeRole::Worker);
+    view.nodes.push(Node { partner: Some("w1".into()), ..daemon });
+    let expected = [
+        "make s1 the leader",
+        "wait for the leader to restore the role constraints",
+        "remove the node s2, a former Skep manager",
+        "make m1 the leader",
+        "remove Skep's labels from m1",
+        "demote s1 to a worker",
+    ];
+    assert_eq!(way(view, undo_to(&["m1"]))[..expected.len()], expected);
 }

@@ -1,5 +1,6 @@
 //! The run itself: look, decide, say, ask, do, and look again, until all is as it should be.
 
+mod machines;
 mod progress_timeout;
 mod start;
 
@@ -84,6 +85,8 @@ pub struct Wanted {
     pub resume: bool,
     /// The swarm is backed up before the first change.
     pub backup: bool,
+    /// Containers may lose the answers to swarm calls at their mounted socket.
+    pub allow_socket_loss: bool,
 }
 
 /// The record of this run, and its right to change the swarm.
@@ -109,6 +112,7 @@ impl Runner {
     /// Goes on until the goal, a bound or a reason to stop.
     pub async fn run(mut self) -> Result<(), Failure> {
         let view = self.look().await?;
+        self.join_options.use_own_engine(&self.session.connection).await?;
         if !self.options.yes && !io::stdin().is_terminal() {
             return self.print_plan(view).await;
         }
@@ -135,6 +139,9 @@ impl Runner {
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
+            if self.must_wait_before(&step).await? {
+                continue;
+            }
             if self.performed.as_ref() != Some(&step) {
                 self.progress_timeout.progress();
                 if view.local == Local::Manager && !self.compare(&log).await? {
@@ -149,6 +156,24 @@ impl Runner {
             }
             self.make(&step, &view, &mut log).await?;
         }
+    }
+
+    /// Waits a moment if the step demotes an engine whose containers are not prepared for it. Returns whether it did.
+    async fn must_wait_before(&mut self, step: &Step) -> Result<bool, Failure> {
+        let is_allowed = self.bounds.last.is_none_or(|last| step.phase() <= last);
+        let is_takeover = self.wanted.direction == Direction::Takeover;
+        if !(is_takeover && is_allowed && matches!(step, Step::Demote(_))) {
+            return Ok(false);
+        }
+        match self.demotion_obstacle().await {
+            Ok(None) => return Ok(false),
+            Ok(Some(obstacle)) => {
+                self.progress_timeout.wait(&obstacle, true)?;
+                sleep(POLL_INTERVAL).await;
+            }
+            Err(failure) => self.trouble(&failure).await?,
+        }
+        Ok(true)
     }
 
     /// Looks at the swarm until it answers, or for too long.

@@ -5,7 +5,7 @@ use skep_proto::swarmkit::{ListTasksRequest, Node, TaskState, list_tasks_request
 use tokio::time::sleep;
 use tonic::Code;
 
-use super::{Log, POLL_INTERVAL, Runner};
+use super::{Log, POLL_INTERVAL, Runner, machines::depends_on_roles};
 use crate::{
     backup::create::save,
     connect::Connection,
@@ -249,6 +249,15 @@ impl Runner {
             let known = record.into_iter().flat_map(|record| &record.stock_managers);
             let there = known.filter(|manager| view.node(&manager.id).is_some());
             goal.back_to = there.map(|manager| manager.id.clone()).collect();
+        }
+        // These machines have to stay managers for their containers.
+        let paired = view.nodes.iter().filter(|node| node.is_manager_by_pair);
+        let paired: Vec<String> = paired.map(|node| node.id.clone()).collect();
+        if !goal.back_to.is_empty()
+            && paired.iter().any(|id| !goal.back_to.contains(id))
+            && depends_on_roles(&Inventory::gather(&self.session.connection).await?)
+        {
+            goal.back_to.extend(paired);
         }
         if goal.back_to.is_empty() {
             return Err(Failure::Usage(

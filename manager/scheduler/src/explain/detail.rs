@@ -6,7 +6,7 @@ use super::amount::{bytes, cpus, cpus_with_unit};
 use crate::{
     filter::{Filter, has_plugin},
     nodes::{NodeIndex, NodeInfo},
-    placement::{Reservation, is_active},
+    placement::{Reservation, can_run_tasks, is_active},
     requirements::{GroupSpec, Requirements},
     state::SchedulerState,
 };
@@ -40,6 +40,7 @@ pub fn detail(
                 requirements.max_replicas
             )
         }
+        Filter::Ingress => "the node has no address in the ingress network".to_owned(),
         Filter::Volumes => {
             format!("the task needs the cluster volume {}", requirements.cluster_volumes.join(", "))
         }
@@ -47,6 +48,9 @@ pub fn detail(
 }
 
 fn availability(node: &Node) -> String {
+    if !can_run_tasks(node) {
+        return "the node is a manager without a Docker Engine".to_owned();
+    }
     let status = node.status.as_ref();
     let message = status.map_or("", |status| status.message.as_str());
     let mut reasons = Vec::new();

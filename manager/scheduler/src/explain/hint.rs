@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use skep_proto::swarmkit::{Node, node_spec};
+use skep_proto::{
+    pairing::{PLACEMENT_ROLE_LABEL, is_placed_as_worker},
+    swarmkit::{Node, node_spec},
+};
 
 use super::{
     amount::{bytes, cpus_with_unit},
@@ -11,7 +14,7 @@ use super::{
 use crate::{
     filter::{Filter, has_plugin},
     nodes::NodeInfo,
-    placement::{Constraint, Operator},
+    placement::{Constraint, Operator, can_run_tasks},
     requirements::GroupSpec,
 };
 
@@ -65,6 +68,7 @@ pub fn hint(
             "set `--replicas-max-per-node` above {}, or add a node",
             requirements.max_replicas
         ),
+        Filter::Ingress => "the ingress network is full: free addresses or replace it (`skep doctor` has the steps)".to_owned(),
         Filter::Volumes => {
             "cluster volumes are not supported yet: use a volume plugin that the nodes have"
                 .to_owned()
@@ -90,6 +94,8 @@ fn listed(values: impl Iterator<Item = String>) -> String {
 }
 
 fn availability(nodes: &[&NodeInfo]) -> String {
+    let (nodes, without_engine): (Vec<&NodeInfo>, Vec<_>) =
+        nodes.iter().partition(|node| can_run_tasks(node.object()));
     let held_back = |node: &&&NodeInfo| {
         let spec = node.object().spec.as_ref();
         crate::placement::is_ready(node.object())
@@ -111,6 +117,9 @@ fn availability(nodes: &[&NodeInfo]) -> String {
             any_of(down),
             if down == 1 { "is" } else { "are" }
         ));
+    }
+    if !without_engine.is_empty() {
+        help.push("add a worker, or pair a manager with a Docker Engine (`skepd --engine`)".into());
     }
     help.join(", or ")
 }
@@ -212,6 +221,11 @@ fn one_constraint(constraint: &Constraint, holds: usize, nodes: &[&Node]) -> Str
         text += &format!(
             " (to add the label, run `skep node update --label-add {name}={} NODE`)",
             constraint.value()
+        );
+    }
+    if constraint.is_role() && nodes.iter().any(|node| is_placed_as_worker(node)) {
+        text += &format!(
+            " (a manager counts as a worker until you run `skep node update --label-rm {PLACEMENT_ROLE_LABEL} NODE`)"
         );
     }
     text

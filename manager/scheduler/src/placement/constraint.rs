@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use skep_objects::quote::{bare, shown};
-use skep_proto::swarmkit::{Node, NodeRole};
+use skep_proto::{pairing::placement_role, role_constraint::Form, swarmkit::Node};
 
 /// Prefix of labels that an operator set on a node.
 pub const NODE_LABELS: &str = "node.labels.";
@@ -124,6 +124,8 @@ pub struct Constraint {
 impl Constraint {
     /// Parses a constraint.
     pub fn parse(text: &str) -> Result<Constraint, ConstraintError> {
+        let as_written = Form::Role.translate(text);
+        let text = as_written.as_deref().unwrap_or(text);
         let constraint = || text.to_owned();
         // The first operator separates key and value. A second one would be part of the value, where it is invalid.
         let split = |operator: Operator| {
@@ -171,7 +173,7 @@ impl Constraint {
             Subject::Id => &node.id,
             Subject::Hostname => description.map_or("", |d| &d.hostname),
             Subject::Ip(_) => node.status.as_ref().map_or("", |status| &status.addr),
-            Subject::Role => NodeRole::try_from(node.role).map_or("", |role| role.as_str_name()),
+            Subject::Role => placement_role(node).as_str_name(),
             Subject::Os => platform().map_or("", |p| &p.os),
             Subject::Arch => platform().map_or("", |p| &p.architecture),
             Subject::NodeLabel(name) => node_label(node, name),
@@ -198,6 +200,11 @@ impl Constraint {
     /// Whether the key is known and the value valid, so that a node could match.
     pub fn is_known(&self) -> bool {
         !matches!(self.subject, Subject::Unknown | Subject::Ip(None))
+    }
+
+    /// Whether the constraint tests the role.
+    pub fn is_role(&self) -> bool {
+        self.subject == Subject::Role
     }
 
     /// Whether the constraint tests a label that an operator can set.

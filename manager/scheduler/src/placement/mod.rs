@@ -17,9 +17,14 @@ pub use generic::{GenericPool, Shortage};
 pub use platform::platform_matches;
 pub use reservation::Reservation;
 
-/// Whether the node accepts new tasks: it is READY and ACTIVE.
+/// Whether the node accepts new tasks: it is READY and ACTIVE, and can run them.
 pub fn node_accepts_tasks(node: &Node) -> bool {
-    is_ready(node) && is_active(node)
+    is_ready(node) && is_active(node) && can_run_tasks(node)
+}
+
+/// Whether the node can run tasks at all: the node of a Skep manager cannot, whatever its availability.
+pub fn can_run_tasks(node: &Node) -> bool {
+    skep_objects::node::runs_tasks(node, node.description.as_ref())
 }
 
 /// Whether the node is up.

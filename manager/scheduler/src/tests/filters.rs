@@ -1,8 +1,8 @@
 //! Each filter: who passes, and what is said of those who do not.
 
 use skep_proto::swarmkit::{
-    Driver, Endpoint, EndpointSpec, Mount, Network, NetworkAttachment, PluginDescription,
-    PortConfig, mount::VolumeOptions,
+    Driver, Endpoint, EndpointSpec, Mount, Network, NetworkAttachment, NetworkSpec, NodeRole,
+    PluginDescription, PortConfig, mount::VolumeOptions,
 };
 
 use super::*;
@@ -338,4 +338,27 @@ fn no_more_replicas_than_allowed_run_on_a_node() {
             "web.5 waits: no suitable node (max replicas per node limit exceed)",
         ]
     );
+}
+
+#[test]
+fn a_task_with_published_ports_waits_until_its_node_has_an_ingress_address() {
+    let spec = Some(NetworkSpec { ingress: true, ..Default::default() });
+    let network = Some(Network { spec, ..Default::default() }.into());
+    let ingress = vec![NetworkAttachment { network, ..Default::default() }];
+    let mut cluster = Cluster::of([node("n")]);
+    cluster.put(Task { networks: ingress.clone(), ..task("web.1") });
+    assert!(cluster.lines()[0].contains("no address in the ingress network on 1 node"));
+    cluster.put_node(Node { attachments: ingress, ..node("n") });
+    assert!(cluster.lines()[0].ends_with("-> n"));
+}
+
+#[test]
+fn an_active_manager_without_an_engine_gets_no_task() {
+    let mut manager = described("n", |description| {
+        description.engine.get_or_insert_default().engine_version = "skep-0.3.0".into();
+    });
+    manager.set_role(NodeRole::Manager);
+    let mut cluster = Cluster::of([manager]);
+    cluster.put(task("web.1"));
+    assert!(cluster.lines()[0].contains("1 node not available for new tasks"));
 }

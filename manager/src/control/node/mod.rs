@@ -4,9 +4,13 @@ mod remove;
 
 use std::collections::{BTreeMap, HashMap};
 
-use skep_proto::swarmkit::{
-    GetNodeRequest, GetNodeResponse, ListNodesRequest, ListNodesResponse, ManagerStatus, Node,
-    NodeRole, NodeSpec, UpdateNodeRequest, UpdateNodeResponse, raft_member_status::Reachability,
+use skep_objects::node::desired_role;
+use skep_proto::{
+    pairing,
+    swarmkit::{
+        GetNodeRequest, GetNodeResponse, ListNodesRequest, ListNodesResponse, ManagerStatus, Node,
+        NodeRole, UpdateNodeRequest, UpdateNodeResponse, raft_member_status::Reachability,
+    },
 };
 use skep_raft_group::{MemberState, RaftGroup, RaftGroupError};
 use skep_store::{By, Tables, Tx};
@@ -69,14 +73,14 @@ pub(super) async fn update(
     let node = control
         .write(|tx| {
             let mut node: Node = at_version(tx, &request.node_id, request.node_version)?;
-            let desired =
-                |spec: Option<&NodeSpec>| spec.map_or(NodeRole::Worker, NodeSpec::desired_role);
-            if desired(node.spec.as_ref()) == NodeRole::Manager
-                && desired(Some(spec)) == NodeRole::Worker
-            {
-                demotable(tx, &*control.group, &node.id)?;
+            match (desired_role(&node), spec.desired_role()) {
+                (NodeRole::Manager, NodeRole::Worker) => demotable(tx, &*control.group, &node.id)?,
+                (NodeRole::Worker, NodeRole::Manager) => promotable(&*control.group, &node)?,
+                _ => {}
             }
-            node.spec = Some(spec.clone());
+            let mut spec = spec.clone();
+            pairing::keep_pair_labels(&mut spec, &node);
+            node.spec = Some(spec);
             Ok(tx.update(node)?)
         })
         .await?;
@@ -86,6 +90,19 @@ pub(super) async fn update(
 
 fn engine_labels(node: &Node) -> Option<&BTreeMap<String, String>> {
     node.description.as_ref()?.engine.as_ref().map(|engine| &engine.labels)
+}
+
+/// A promoted engine listens on port 2377. If its daemon has that port, the engine stays down until it is reset.
+fn promotable(group: &dyn RaftGroup, node: &Node) -> Result<(), ControlError> {
+    let Some(daemon) = pairing::label(node, pairing::DAEMON_LABEL) else { return Ok(()) };
+    if group.members().iter().any(|m| m.node_id == daemon && m.addr.ends_with(":2377")) {
+        return Err(ControlError::Precondition(format!(
+            "the Docker Engine of node {} cannot become a manager while skepd on its machine uses port 2377; restart \
+             that skepd with --listen :2378 first",
+            node.id
+        )));
+    }
+    Ok(())
 }
 
 /// A node that is no member of the raft group takes nothing away from it: its promotion is taken back before it took effect, or

@@ -15,6 +15,7 @@ use skep_objects::{
 use skep_proto::{
     ids::ServiceId,
     prost_types::Timestamp,
+    role_constraint::as_written,
     swarmkit::{
         CreateServiceRequest, CreateServiceResponse, GetServiceRequest, GetServiceResponse,
         JobStatus, ListServicesRequest, ListServicesResponse, RemoveServiceRequest,
@@ -42,7 +43,7 @@ pub(super) async fn get(
     request: GetServiceRequest,
 ) -> Result<GetServiceResponse, ControlError> {
     let view = control.read().await?;
-    let mut service = Service::clone(wanted(&view, &request.service_id)?);
+    let mut service = as_written(Service::clone(wanted(&view, &request.service_id)?));
     if request.insert_defaults {
         service.spec = service.spec.map(defaults::with_defaults);
     }
@@ -59,10 +60,11 @@ pub(super) async fn list(
         let filter = common_filter!(request.filters)?;
         let runtimes = request.filters.as_ref().map_or(&[][..], |filters| &filters.runtimes);
         bounded(runtimes.len(), "runtimes")?;
-        Ok(filter.list::<Service>(tables, own_labels, |service| {
+        let services = filter.list::<Service>(tables, own_labels, |service| {
             let task = service.spec.as_ref().and_then(|spec| spec.task.as_deref());
             runtimes.is_empty() || runtimes.contains(&task::runtime(task))
-        }))
+        });
+        Ok(services.into_iter().map(as_written).collect())
     };
     let services = control.query(visits, found).await?;
     Ok(services.map(|services| ListServicesResponse { services }))

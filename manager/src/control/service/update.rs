@@ -6,6 +6,7 @@ use skep_allocator::with_static_ports;
 use skep_objects::service::is_job_spec;
 use skep_proto::{
     prost_types::Timestamp,
+    role_constraint::as_written,
     swarmkit::{
         Service, ServiceSpec, UpdateServiceRequest, UpdateServiceResponse, UpdateStatus, Version,
         update_service_request::Rollback, update_status::UpdateState,
@@ -42,7 +43,7 @@ pub(in super::super) async fn update(
             Ok(tx.update(with_static_ports(service))?)
         })
         .await?;
-    Ok(UpdateServiceResponse { service: Some(Service::clone(&service)) })
+    Ok(UpdateServiceResponse { service: Some(as_written(Service::clone(&service))) })
 }
 
 /// What the control loops cannot follow, since they see only the present spec.

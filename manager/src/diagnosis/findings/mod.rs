@@ -9,6 +9,7 @@ mod machines;
 mod managers;
 mod networks;
 mod nodes;
+mod pairs;
 #[cfg(test)]
 mod samples;
 mod services;
@@ -49,6 +50,10 @@ const CHECKS: &[Check] = &[
     machines::open_files,
     machines::memory,
     nodes::nodes,
+    pairs::engines,
+    pairs::daemons,
+    pairs::placed_as_workers,
+    pairs::mixed_managers,
     networks::addresses,
     services::replicas,
     socket_mounts::sockets,

@@ -6,7 +6,7 @@ use skep_diagnosis::{
     Finding, Severity,
     finding::{command, counted, shortened},
 };
-use skep_objects::names;
+use skep_objects::{names, node::machines};
 use skep_proto::{
     lost_nodes::held_reason,
     swarmkit::{Node, node_status::State},
@@ -19,7 +19,7 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let managers: BTreeSet<&str> = facts.managers.iter().map(|m| m.node_id.as_str()).collect();
     let is_ready = |node: &Node| node.status.as_ref().is_some_and(|s| s.state() == State::Ready);
-    let lost = tables.all::<Node>().map(|node| &**node);
+    let lost = machines(tables);
     let lost = lost.filter(|node| !is_ready(node) && !managers.contains(node.id.as_str()));
     let (held, down): (Vec<&Node>, Vec<&Node>) = lost.partition(|node| held_reason(node).is_some());
     let mut found = Vec::new();
@@ -48,7 +48,7 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
         );
     }
     if found.is_empty() {
-        let what = format!("{} ready", are(tables.count::<Node>()));
+        let what = format!("{} ready", are(machines(tables).count()));
         found.push(Finding::fine("nodes", what));
     }
     found
@@ -58,7 +58,7 @@ fn are(count: usize) -> String {
     format!("{} {}", counted(count, "node"), if count == 1 { "is" } else { "are" })
 }
 
-fn shown(nodes: &[&Node]) -> String {
+pub(super) fn shown(nodes: &[&Node]) -> String {
     let name = |node: &&Node| match names::hostname(node) {
         "" => node.id.clone(),
         name => name.to_owned(),

@@ -6,5 +6,6 @@ mod former_manager;
 mod identity;
 mod logs;
 mod methods;
+mod pairing;
 mod reports;
 pub mod scene;

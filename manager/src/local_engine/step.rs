@@ -1,15 +1,27 @@
 //! What the engine has to do to follow the daemon.
 
+use std::path::PathBuf;
+
 use serde::Deserialize;
 use skep_proto::skep::{DaemonState, GetStatusResponse};
 
-/// What the engine says of its own swarm, in `GET /info`.
+/// What is read of the engine's `GET /info`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct EngineInfo {
+    pub swarm: EngineSwarm,
+    pub docker_root_dir: PathBuf,
+}
+
+/// What the engine reports about its own swarm.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct EngineSwarm {
     pub local_node_state: String,
     #[serde(rename = "NodeID")]
     pub node_id: String,
+    /// Whether the engine is a manager.
+    pub control_available: bool,
     pub error: String,
     pub remote_managers: Option<Vec<RemoteManager>>,
 }
@@ -27,7 +39,9 @@ pub enum Step {
     /// The daemon is in no swarm, and the engine has nothing to leave.
     None,
     /// The engine is in the daemon's swarm.
-    Belongs,
+    Pair,
+    /// The daemon is starting, locked or failed, so nothing changes.
+    Keep,
     Join,
     Leave,
     /// The engine is about to join some swarm.
@@ -41,17 +55,19 @@ pub fn next(daemon: &GetStatusResponse, engine: &EngineSwarm, member: Option<&st
     let is_out = matches!(engine.local_node_state.as_str(), "" | "inactive");
     match daemon.state() {
         DaemonState::Active if is_out => Step::Join,
-        DaemonState::Active if has_same_managers(daemon, engine) => Step::Belongs,
+        DaemonState::Active if !engine.node_id.is_empty() && has_same_managers(daemon, engine) => {
+            Step::Pair
+        }
         DaemonState::Active if engine.local_node_state == "pending" => Step::Wait,
         DaemonState::Active => Step::Refuse,
+        // An undo has made it a manager again.
+        DaemonState::Inactive if engine.control_available => Step::None,
         // The error says that others removed the daemon's node; then the engine's is still wanted.
         DaemonState::Inactive if !is_out && daemon.error.is_empty() => {
             if member == Some(&engine.node_id) { Step::Leave } else { Step::None }
         }
         DaemonState::Inactive => Step::None,
-        // On the way, or waiting for a person.
-        _ if member.is_some() => Step::Belongs,
-        _ => Step::None,
+        _ => Step::Keep,
     }
 }
 
@@ -99,10 +115,11 @@ mod tests {
     #[test]
     fn the_engine_follows_the_daemon() {
         let (active, inactive) = (DaemonState::Active, DaemonState::Inactive);
+        let manager = EngineSwarm { control_available: true, ..engine("active", "m1") };
         for (state, error, engine, member, expected) in [
             (active, "", engine("inactive", ""), None, Step::Join),
             (active, "", engine("inactive", ""), Some("e1"), Step::Join),
-            (active, "", engine("active", "m2"), None, Step::Belongs),
+            (active, "", engine("active", "m2"), None, Step::Pair),
             (active, "", engine("active", "other"), None, Step::Refuse),
             (active, "", engine("active", "other"), Some("e1"), Step::Refuse),
             (active, "", engine("error", ""), None, Step::Refuse),
@@ -112,10 +129,11 @@ mod tests {
             (inactive, "", engine("active", "m1"), Some("e1"), Step::Leave),
             (inactive, "", engine("active", "m1"), Some("e0"), Step::None),
             (inactive, "", engine("active", "m1"), None, Step::None),
+            (inactive, "", manager, Some("e1"), Step::None),
             (inactive, "removed", engine("active", "m1"), Some("e1"), Step::None),
-            (DaemonState::Pending, "", engine("inactive", ""), None, Step::None),
-            (DaemonState::Locked, "", engine("active", "m1"), None, Step::None),
-            (DaemonState::Error, "", engine("active", "m1"), Some("e1"), Step::Belongs),
+            (DaemonState::Pending, "", engine("inactive", ""), None, Step::Keep),
+            (DaemonState::Locked, "", engine("active", "m1"), None, Step::Keep),
+            (DaemonState::Error, "", engine("active", "m1"), Some("e1"), Step::Keep),
         ] {
             let next = next(&daemon(state, error), &engine, member);
             assert_eq!(next, expected, "{state:?} {error:?} {engine:?} {member:?}");

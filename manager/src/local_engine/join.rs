@@ -1,4 +1,4 @@
-//! The engine's way into the swarm.
+//! Makes the engine join the daemon's swarm.
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -6,55 +6,92 @@ use std::{
 };
 
 use serde_json::json;
-use skep_proto::skep::{GetKeysRequest, GetStatusResponse};
+use skep_ca::Role;
+use skep_docker::{
+    backend::Backend,
+    machines,
+    server::engine::{self, Engine},
+};
+use skep_proto::{
+    skep::GetStatusResponse,
+    swarmkit::{NodeSpec, node_spec::Availability},
+};
 use tokio::{net::TcpStream, time::timeout};
 use zeroize::Zeroizing;
 
-use super::{JOIN_LIMIT, Membership, Problem};
-use crate::server::{engine, error::ApiError, state::is_manager};
+use super::Problem;
+use crate::{control_socket::Switch, daemon::Daemon, node::Node};
 
 /// The engine would listen there if its node was promoted.
 const LISTEN_ADDR: &str = "0.0.0.0:2377";
 /// Timeout for a manager to accept a connection. The first one is on this machine.
-const CONNECT_LIMIT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for an engine to join: it stops waiting for a manager after 20 s.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// What a client said of the node when it founded or joined the swarm.
+/// The options of `swarm init` or `swarm join` that apply to the engine.
 #[derive(Clone, Default)]
-pub struct JoinWishes {
-    /// Active, pause or drain; empty: active.
-    pub availability: String,
+pub struct EngineJoinOptions {
+    /// The availability of the engine's node.
+    pub availability: Availability,
     /// Address or interface for the traffic of overlay networks.
     pub data_path_addr: String,
-    /// The token that the daemon joined with.
+    /// The token that the daemon joined with, if that made it a worker.
     pub token: Zeroizing<String>,
 }
 
-impl Membership {
-    /// `docker swarm join`, with the worker's token.
-    pub(super) async fn join(&self, daemon: &GetStatusResponse) -> Result<(), Problem> {
-        let wishes = self.wishes.borrow().clone();
-        let token = if is_manager(daemon) {
-            let keys = self.backend.daemon().get_keys(GetKeysRequest {}).await;
-            Zeroizing::new(keys.map_err(ApiError::of_daemon)?.into_inner().worker_join_token)
-        } else {
-            // The daemon is a worker, so this is the worker's token.
-            wishes.token
-        };
-        if token.is_empty() {
-            return Err(Problem::NoToken { socket: self.engine.socket().display().to_string() });
+impl EngineJoinOptions {
+    /// Replaces the availability active by pause. Returns whether it did.
+    pub(super) fn pause_if_active(&mut self) -> bool {
+        let is_active = self.availability == Availability::Active;
+        if is_active {
+            self.availability = Availability::Pause;
         }
-        let manager = first_reachable(managers(daemon)).await?;
-        let body = json!({
-            "ListenAddr": LISTEN_ADDR,
-            "AdvertiseAddr": advertised_ip(daemon).map(|ip| ip.to_string()).unwrap_or_default(),
-            "DataPathAddr": wishes.data_path_addr,
-            "RemoteAddrs": [manager],
-            "JoinToken": *token,
-            "Availability": wishes.availability,
-        });
-        self.engine.call(engine::post("/swarm/join", &body), JOIN_LIMIT).await?;
-        Ok(())
+        is_active
     }
+}
+
+/// `docker swarm join`, with the worker's token.
+pub async fn join(
+    engine: &Engine,
+    node: &Node,
+    daemon: &GetStatusResponse,
+    options: EngineJoinOptions,
+) -> Result<(), Problem> {
+    let token = match is_manager(daemon) {
+        true => Zeroizing::new(node.keys().await?.worker_join_token),
+        false => options.token,
+    };
+    if token.is_empty() {
+        return Err(Problem::NoToken { socket: engine.socket().to_owned() });
+    }
+    let manager = first_reachable(managers(daemon)).await?;
+    let body = json!({
+        "ListenAddr": LISTEN_ADDR,
+        "AdvertiseAddr": advertised_ip(daemon).map(|ip| ip.to_string()).unwrap_or_default(),
+        "DataPathAddr": options.data_path_addr,
+        "RemoteAddrs": [manager],
+        "JoinToken": *token,
+        "Availability": options.availability.as_str_name().to_ascii_lowercase(),
+    });
+    let joined = engine.call(engine::post("/swarm/join", &body), JOIN_TIMEOUT).await;
+    joined.map(drop).map_err(Problem::Join)
+}
+
+/// Activates the node of an engine that joined as paused.
+pub async fn activate(daemon: &Daemon, id: &str) -> Result<(), Problem> {
+    let mut control = Backend::new(Switch::new(daemon.clone())).control();
+    let activate = |spec: &mut NodeSpec| {
+        if spec.availability() == Availability::Pause {
+            spec.set_availability(Availability::Active);
+        }
+    };
+    let activated = machines::modify_stored(&mut control, id, activate).await;
+    activated.map_err(|status| Problem::Leader(status.message().to_owned()))
+}
+
+fn is_manager(daemon: &GetStatusResponse) -> bool {
+    daemon.role == Role::Manager.organizational_unit()
 }
 
 /// The address by which other machines know this one; the engine has the same. None if it is a name, or not known.
@@ -81,7 +118,7 @@ fn managers(daemon: &GetStatusResponse) -> Vec<String> {
 /// The engine tries only one address.
 async fn first_reachable(addrs: Vec<String>) -> Result<String, Problem> {
     for addr in &addrs {
-        if let Ok(Ok(_)) = timeout(CONNECT_LIMIT, TcpStream::connect(addr)).await {
+        if let Ok(Ok(_)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(addr)).await {
             return Ok(addr.clone());
         }
     }
@@ -133,7 +170,7 @@ mod tests {
         assert_eq!(all, [advertised.clone(), open.clone()]);
         assert_eq!(first_reachable(all).await.unwrap(), open);
         let error = first_reachable(vec![advertised.clone()]).await.unwrap_err().to_string();
-        assert_eq!(error, format!("no manager accepts connections at {advertised}"));
+        assert!(error.ends_with(&format!("no manager accepts connections at {advertised}")));
         assert_eq!(managers(&daemon("swarm-worker", "", "0.0.0.0:2377")), ["192.0.2.2:2377"]);
     }
 }

@@ -1,0 +1,23 @@
+//! What `init`, `join` and `leave` have in common: the daemon waits for its Docker Engine.
+
+use std::time::Duration;
+
+use skep_proto::skep::GetStatusResponse;
+use tonic::Request;
+
+use crate::{connect::Connection, errors::one_line};
+
+/// A join dials managers, asks for a certificate and waits for the leader to dial back. Then the engine joins or leaves.
+const TIMEOUT_MIN: Duration = Duration::from_secs(100);
+
+/// A request with enough time for that.
+pub fn request<T>(connection: &Connection, message: T) -> Request<T> {
+    connection.request_within(message, connection.timeout().max(TIMEOUT_MIN))
+}
+
+/// Warns if the engine has not followed the daemon.
+pub fn warn_of_engine(status: &GetStatusResponse) {
+    if !status.engine_problem.is_empty() {
+        eprintln!("Warning: {}", one_line(&status.engine_problem));
+    }
+}

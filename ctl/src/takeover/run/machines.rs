@@ -1,0 +1,165 @@
+//! What the containers on the managers' machines need before an engine is demoted: the manager role, and a socket that
+//! answers swarm calls. Both come from a paired Skep manager.
+
+use std::collections::BTreeSet;
+
+use skep_diagnosis::finding::shortened;
+use skep_proto::{
+    pairing::{is_managers_engine, mounts_docker_socket, partner_id},
+    skep::{DiagnoseRequest, DiagnosisManager},
+    swarmkit::{Node, NodeRole, Service, TaskState},
+};
+
+use super::Runner;
+use crate::{
+    errors::{Failure, one_line},
+    objects::Stored as _,
+    takeover::{check::constraints::constrained, inventory::Inventory},
+};
+
+impl Runner {
+    /// What has to happen before the next stock manager is demoted; `None` if nothing.
+    pub(super) async fn demotion_obstacle(&self) -> Result<Option<String>, Failure> {
+        let connection = &self.session.connection;
+        let inventory = Inventory::gather(connection).await?;
+        let request = connection.request(DiagnoseRequest::default());
+        let diagnosis = connection.diagnosis().diagnose(request).await;
+        let diagnosis = diagnosis.map_err(Failure::call("ask the Skep managers"))?.into_inner();
+        let mut managers = diagnosis.managers.iter();
+        let allows = self.wanted.allow_socket_loss;
+        let of_daemon = managers.find_map(|manager| daemon_obstacle(&inventory, manager, allows));
+        Ok(of_daemon.or_else(|| service_obstacle(&inventory, allows)).map(|text| one_line(&text)))
+    }
+}
+
+/// Whether it matters to any service which machines are managers.
+pub(super) fn depends_on_roles(inventory: &Inventory) -> bool {
+    [NodeRole::Manager, NodeRole::Worker].iter().any(|r| !constrained(inventory, *r).is_empty())
+        || inventory.services.iter().any(uses_socket)
+}
+
+fn uses_socket(service: &Service) -> bool {
+    service.spec.as_ref().and_then(|spec| spec.task.as_deref()).is_some_and(mounts_docker_socket)
+}
+
+/// What a Skep manager beside a stock manager has not done yet.
+fn daemon_obstacle(
+    inventory: &Inventory,
+    manager: &DiagnosisManager,
+    allow_socket_loss: bool,
+) -> Option<String> {
+    let name = &manager.hostname;
+    let is_paired = |engine: &Node| partner_id(engine) == Some(&manager.node_id);
+    let is_beside = |engine: &&Node| {
+        engine.id != manager.node_id && (is_paired(engine) || engine.name() == name)
+    };
+    let engine = inventory.stock_managers().find(is_beside)?;
+    let Some(report) = &manager.report else {
+        return is_paired(engine).then(|| format!("wait for a report of skepd on {name}"));
+    };
+    if !is_paired(engine) {
+        let wait = format!(
+            "wait for skepd on {name} to pair with its Docker Engine; see 'skep status' there"
+        );
+        return (!report.engine_problem.is_empty()).then_some(wait);
+    }
+    let mount = report
+        .socket_mounts
+        .iter()
+        .find(|mount| !mount.is_current && (mount.obstacle.is_empty() || !allow_socket_loss))?;
+    let container = &mount.container_name;
+    Some(match mount.obstacle.as_str() {
+        "" => format!("wait for skepd on {name} to replace the socket in container {container}"),
+        obstacle => format!(
+            "container {container} on {name} would get no answers to swarm calls: {obstacle}. See 'skep takeover check', or \
+             continue with --allow-socket-loss"
+        ),
+    })
+}
+
+/// Which services would suffer on a stock manager without a Skep manager.
+fn service_obstacle(inventory: &Inventory, allow_socket_loss: bool) -> Option<String> {
+    let for_managers = constrained(inventory, NodeRole::Manager);
+    let has_paired_manager = inventory.nodes.iter().any(is_managers_engine);
+    inventory.unpaired_managers().find_map(|node| {
+        let tasks = inventory
+            .tasks_on_managers
+            .iter()
+            .filter(|task| task.node_id == node.id && task.desired_state() <= TaskState::Running);
+        let here: BTreeSet<&str> = tasks.map(|task| task.service_id.as_str()).collect();
+        let stopped = for_managers.iter().map(|(service, _)| *service);
+        let stopped = stopped.filter(|service| here.contains(service.id()) || !has_paired_manager);
+        let stopped: Vec<&str> = stopped.map(|service| service.name()).collect();
+        let cut_off = inventory.services.iter().filter(|s| here.contains(s.id()) && uses_socket(s));
+        let cut_off: Vec<&str> = cut_off.map(|service| service.name()).collect();
+        let why = if !stopped.is_empty() {
+            format!(
+                "{} would lose the manager role there; 'skep takeover check' has an alternative",
+                shortened(&stopped)
+            )
+        } else if !cut_off.is_empty() && !allow_socket_loss {
+            format!(
+                "{} would get no answers to swarm calls there; --allow-socket-loss accepts that",
+                shortened(&cut_off)
+            )
+        } else {
+            return None;
+        };
+        Some(format!(
+            "wait for a skepd with --engine to join as a manager on {}. Without it, {why}",
+            node.name()
+        ))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::{
+        pairing::{DAEMON_LABEL, MANAGER, ROLE_LABEL, labels_mut},
+        skep::{DiagnosisReport, SocketMount},
+        swarmkit::{ContainerSpec, Mount, Task, task_spec::Runtime},
+    };
+
+    use super::*;
+    use crate::takeover::check::samples::Sample;
+
+    /// The manager m1 is paired, m2 is not. A proxy with the socket runs on `node`.
+    fn swarm(constraints: &[&str], node: &str) -> Inventory {
+        let pair = [(ROLE_LABEL, MANAGER), (DAEMON_LABEL, "d1")].map(|(k, v)| (k.into(), v.into()));
+        let sample = Sample::default().manager("m1").last_node(|n| labels_mut(n).extend(pair));
+        let mut inventory = sample.manager("m2").service("proxy", constraints).inventory();
+        let mounts = vec![Mount { source: "/var/run/docker.sock".into(), ..Default::default() }];
+        let spec = inventory.services[0].spec.as_mut().unwrap().task.as_mut().unwrap();
+        spec.runtime = Some(Runtime::Container(ContainerSpec { mounts, ..Default::default() }));
+        let (service_id, node_id) = ("id-proxy".into(), format!("id-{node}"));
+        inventory.tasks_on_managers.push(Task { service_id, node_id, ..Default::default() });
+        inventory
+    }
+
+    #[test]
+    fn an_unpaired_manager_is_not_demoted_while_its_tasks_need_the_role_or_the_socket() {
+        let role = ["node.role==manager"];
+        assert_eq!(service_obstacle(&swarm(&role, "m1"), false), None);
+        let text = service_obstacle(&swarm(&role, "m2"), true).unwrap();
+        assert!(text.contains("on m2. Without it, proxy would lose the manager role"), "{text}");
+        let text = service_obstacle(&swarm(&[], "m2"), false).unwrap();
+        assert!(text.contains("proxy would get no answers"), "{text}");
+        assert_eq!(service_obstacle(&swarm(&[], "m2"), true), None);
+    }
+
+    #[test]
+    fn a_paired_manager_is_demoted_once_its_containers_have_the_new_socket() {
+        for (is_current, obstacle, allowed, waits) in [
+            (true, "", false, false),
+            (false, "", true, true),
+            (false, "old kernel", false, true),
+            (false, "old kernel", true, false),
+        ] {
+            let mount = SocketMount { is_current, obstacle: obstacle.into(), ..Default::default() };
+            let report = Some(DiagnosisReport { socket_mounts: vec![mount], ..Default::default() });
+            let manager = DiagnosisManager { node_id: "d1".into(), report, ..Default::default() };
+            let found = daemon_obstacle(&swarm(&[], "m1"), &manager, allowed);
+            assert_eq!(found.is_some(), waits, "{is_current} {obstacle} {allowed}");
+        }
+    }
+}

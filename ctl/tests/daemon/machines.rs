@@ -1,0 +1,49 @@
+//! A manager and its engine are one node.
+
+use crate::skepd::{Daemon, text};
+
+const STACK: &str = "
+services:
+  proxy:
+    image: traefik
+    deploy: {mode: global, placement: {constraints: [node.role == manager]}}
+  web:
+    image: nginx
+    deploy: {mode: global, placement: {constraints: [node.role == worker]}}
+";
+
+#[test]
+fn a_manager_and_its_engine_are_one_node() {
+    let daemon = Daemon::with_workers(1);
+    let run = |command: &str| text(&daemon.run(command)).trim().to_owned();
+    let own = run("skep status --format '{{.NodeID}}'");
+    let daemon_id = run("skep status --format '{{.DaemonNodeID}}'");
+    assert_ne!(own, daemon_id);
+    let list =
+        "skep node ls --format '{{.Hostname}},{{.Self}},{{.Availability}},{{.ManagerStatus}}'";
+    assert_eq!(run(list), "manager-1,true,Active,Leader\nworker-1,false,Active,");
+    for name in ["self", "manager-1", &own, &daemon_id, &daemon_id[..10]] {
+        let shown =
+            run(&format!("skep node inspect {name} --format '{}'", "{{.ID}} {{.Spec.Role}}"));
+        assert_eq!(shown, format!("{own} manager"), "{name}");
+    }
+
+    daemon.write("app.yaml", STACK);
+    assert!(daemon.run("skep stack deploy -c app.yaml app").status.success());
+    assert_eq!(run("skep service ps app_proxy --format '{{.Node}}'"), "manager-1");
+    assert_eq!(run("skep service ps app_web --format '{{.Node}}'"), "worker-1");
+    assert!(run("skep node ps").contains("app_proxy"));
+
+    run(&format!("skep node update --label-add db=yes {daemon_id}"));
+    for filter in ["role=manager", "node.label=db", "role=manager -f node.label=db", "name=man"] {
+        assert_eq!(run(&format!("skep node ls -q -f {filter}")), own, "{filter}");
+    }
+    assert!(!run("skep node ls -q -f role=worker").contains(&own));
+
+    // A refused change leaves nothing behind.
+    let refusal = run("skep node update --role worker --label-add half=done self");
+    assert!(refusal.contains("the last manager"), "{refusal}");
+    let refusal = run("skep node rm --force manager-1");
+    assert!(refusal.contains(&format!("node {own} is a cluster manager")), "{refusal}");
+    assert_eq!(run("skep node inspect self --format '{{json .Spec.Labels}}'"), r#"{"db":"yes"}"#);
+}

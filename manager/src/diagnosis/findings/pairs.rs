@@ -1,0 +1,93 @@
+//! Machines with a daemon and a Docker Engine.
+
+use skep_diagnosis::{
+    Finding, Severity,
+    finding::{command, shortened},
+};
+use skep_objects::{names, node::is_paired_daemon};
+use skep_proto::{
+    pairing::{PLACEMENT_ROLE_LABEL, is_placed_as_worker, partner_id},
+    role_constraint::Form,
+    swarmkit::{Node, NodeRole},
+};
+use skep_scheduler::placement::is_ready;
+
+use super::{Facts, name, nodes::shown};
+use crate::pairing::{constraint_form, managers_without_pairs, worker_only_services};
+
+/// Daemons that cannot pair with their engine.
+pub fn engines(facts: &Facts<'_>) -> Vec<Finding> {
+    let failed = facts.reports().filter(|(_, report)| !report.engine_problem.is_empty());
+    let findings = failed.map(|(manager, report)| {
+        let what = format!("skepd on {} has a problem with its Docker Engine", name(manager));
+        Finding::new("engine", Severity::Warning, what, report.engine_problem.clone())
+            .objects([&manager.node_id])
+    });
+    findings.collect()
+}
+
+/// Workers whose engine runs without its daemon. They look ready, but cannot be promoted.
+pub fn daemons(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(tables) = facts.tables else { return Vec::new() };
+    let is_stopped = |node: &&Node| {
+        let engine = partner_id(node).and_then(|id| tables.get_text::<Node>(id));
+        is_paired_daemon(node)
+            && node.role() == NodeRole::Worker
+            && !is_ready(node)
+            && engine.is_some_and(|engine| is_ready(engine))
+    };
+    let stopped: Vec<&Node> = tables.all::<Node>().map(|node| &**node).filter(is_stopped).collect();
+    if stopped.is_empty() {
+        return Vec::new();
+    }
+    let what = format!("tasks run, but skepd is down on {}", shown(&stopped));
+    let advice =
+        "Start skepd there. If it was uninstalled, remove it from the swarm; the engine stays:";
+    vec![
+        Finding::new("daemon-down", Severity::Warning, what, advice)
+            .commands(stopped.iter().map(|node| command(["skep", "node", "rm", &node.id])))
+            .objects(stopped.iter().map(|node| &node.id)),
+    ]
+}
+
+/// Managers that count as workers in constraints, with the services that would leave them.
+pub fn placed_as_workers(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(tables) = facts.tables else { return Vec::new() };
+    let findings = tables.all::<Node>().filter(|node| is_placed_as_worker(node)).map(|node| {
+        let services: Vec<&str> = worker_only_services(tables, node).map(names::service).collect();
+        let what = format!(
+            "the manager {} counts as a worker in constraints, so node.role==manager does not match it",
+            shown(&[node])
+        );
+        let advice = match services.is_empty() {
+            true => "No service depends on that. Switch it:".to_owned(),
+            false => format!(
+                "These services need a worker, and their tasks leave it when you switch: {}. Remove their role constraint \
+                 to keep them there. Then switch it:",
+                shortened(&services)
+            ),
+        };
+        let switch = ["skep", "node", "update", "--label-rm", PLACEMENT_ROLE_LABEL, &node.id];
+        Finding::new("placed-as-worker", Severity::Warning, what, advice)
+            .commands([command(switch)])
+            .objects([&node.id])
+    });
+    findings.collect()
+}
+
+/// Managers that do not know pairs, beside paired ones.
+pub fn mixed_managers(facts: &Facts<'_>) -> Vec<Finding> {
+    let tables = facts.tables.filter(|tables| constraint_form(tables) == Form::Label);
+    let findings = tables.map(|tables| {
+        let managers: Vec<&Node> = managers_without_pairs(tables).collect();
+        let what = format!(
+            "stock or older managers see paired managers as workers: {}",
+            shown(&managers)
+        );
+        let advice = "Running tasks are safe. Do not deploy role constraints while one of them is the leader. Finish the \
+                      takeover or the upgrade.";
+        Finding::new("mixed-managers", Severity::Warning, what, advice)
+            .objects(managers.iter().map(|node| &node.id))
+    });
+    findings.into_iter().collect()
+}

@@ -1,0 +1,166 @@
+//! One pass: compares the engine with the daemon, and takes the next step.
+
+use std::{sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use serde_json::Value;
+use skep_docker::server::engine::{self, Engine};
+use skep_proto::skep::{GetStatusResponse, PairRequest};
+use tracing::info;
+
+use super::{
+    EngineConfig, EngineJoinOptions, Problem, join, pair,
+    step::{self, EngineInfo, Step},
+};
+use crate::{
+    daemon::{Daemon, State},
+    node::Node,
+};
+
+/// Timeout for an engine to leave: it first removes its tasks' containers.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What is known about the engine in the daemon's current swarm.
+#[derive(Default)]
+struct Membership {
+    /// The daemon's node ID.
+    daemon_id: String,
+    engine_id: Option<String>,
+    /// Whether this process made the engine join, and has not paired it yet.
+    is_new: bool,
+    /// Whether the engine joined as paused only until it is paired.
+    needs_activation: bool,
+    is_paired: bool,
+}
+
+/// Makes the engine follow the daemon.
+pub struct Follower {
+    daemon: Daemon,
+    config: EngineConfig,
+    engine: Engine,
+    membership: Membership,
+}
+
+impl Follower {
+    pub fn new(daemon: Daemon, config: EngineConfig) -> Follower {
+        let engine = Engine::new(&config.socket);
+        Follower { daemon, config, engine, membership: Membership::default() }
+    }
+
+    /// The engine's node ID, if it is in the daemon's swarm.
+    pub fn node_id(&self) -> Option<String> {
+        self.membership.engine_id.clone()
+    }
+
+    pub async fn pass(&mut self, options: &Mutex<EngineJoinOptions>) -> Result<(), Problem> {
+        // With a manager's token, the engine of a daemon that is demoted later would join as a manager.
+        if self.node().is_some_and(|node| node.manager().is_some()) {
+            options.lock().token = Default::default();
+        }
+        // Asking would start an engine that systemd activates by its socket.
+        if self.node().is_none() && self.membership.engine_id.is_none() {
+            return Ok(());
+        }
+        let info = match self.info().await {
+            Err(_) if !self.config.follows && self.membership.engine_id.is_none() => return Ok(()),
+            info => info?,
+        };
+        let status = self.daemon.status();
+        if !status.node_id.is_empty() && status.node_id != self.membership.daemon_id {
+            let daemon_id = status.node_id.clone();
+            self.membership = Membership { daemon_id, ..Membership::default() };
+        }
+        let is_stored = self.node().is_some_and(|n| pair::is_stored(&n, &info.swarm.node_id));
+        let member = self.membership.engine_id.as_deref();
+        match step::next(&status, &info.swarm, member) {
+            Step::Keep => Ok(()),
+            Step::Pair => self.pair(&info).await,
+            // After a restore it knows only former managers.
+            Step::Refuse if is_stored => self.pair(&info).await,
+            Step::Join if self.config.follows => {
+                let options = options.lock().clone();
+                self.join(&status, options).await
+            }
+            Step::Leave if self.config.follows => {
+                self.engine.call(engine::post("/swarm/leave", &Value::Null), LEAVE_TIMEOUT).await?;
+                info!("the Docker Engine of this machine left the swarm too");
+                self.membership = Membership::default();
+                Ok(())
+            }
+            Step::Wait if self.config.follows => Err(Problem::Pending { error: info.swarm.error }),
+            step => {
+                self.membership = Membership::default();
+                match step == Step::Refuse && self.config.follows {
+                    true => Err(Problem::OtherSwarm { socket: self.config.socket.clone() }),
+                    false => Ok(()),
+                }
+            }
+        }
+    }
+
+    async fn join(
+        &mut self,
+        status: &GetStatusResponse,
+        mut options: EngineJoinOptions,
+    ) -> Result<(), Problem> {
+        let Some(node) = self.node() else { return Ok(()) };
+        // Until it is paired, a manager's engine would get the tasks of a worker.
+        let needs_activation = node.manager().is_some() && options.pause_if_active();
+        let daemon_id = status.node_id.clone();
+        self.membership =
+            Membership { daemon_id, is_new: true, needs_activation, ..Membership::default() };
+        let joined = join::join(&self.engine, &node, status, options).await;
+        // After a timeout it continues to join.
+        let info = self.info().await?;
+        self.membership.engine_id = Some(info.swarm.node_id.clone()).filter(|id| !id.is_empty());
+        joined?;
+        info!(node = info.swarm.node_id, "the Docker Engine of this machine joined the swarm");
+        self.pair(&info).await
+    }
+
+    async fn pair(&mut self, info: &EngineInfo) -> Result<(), Problem> {
+        let Some(node) = self.node() else { return Ok(()) };
+        let (own, id) = (&mut self.membership, &info.swarm.node_id);
+        let is_same_engine = own.engine_id.replace(id.clone()).as_ref() == Some(id);
+        let api_socket = pair::socket_for_tasks(&self.config).await.unwrap_or_default();
+        let mut request = PairRequest {
+            engine_node_id: id.clone(),
+            api_socket,
+            is_new: own.is_new,
+            ..Default::default()
+        };
+        // A worker cannot read the store, so it relies on the leader's answer.
+        own.is_paired =
+            pair::is_current(&node, &request).unwrap_or(own.is_paired && is_same_engine);
+        let mut result = Ok(());
+        // Only a manager needs a pair with an engine that is a manager itself: for a takeover.
+        if !own.is_paired && (node.manager().is_some() || !info.swarm.control_available) {
+            if node.manager().is_none() {
+                request.proof = pair::proof(info, &own.daemon_id).await?.into();
+            }
+            let sent = pair::send(&node, request).await;
+            result = sent.map_err(|status| Problem::of_pairing(&status, &self.config.socket));
+            own.is_paired = result.is_ok();
+        }
+        if matches!(result, Ok(()) | Err(Problem::OldLeader)) {
+            own.is_new = false;
+            if own.needs_activation {
+                join::activate(&self.daemon, id).await?;
+                own.needs_activation = false;
+            }
+        }
+        result
+    }
+
+    fn node(&self) -> Option<Arc<Node>> {
+        match self.daemon.state() {
+            State::Active(node) => Some(node),
+            _ => None,
+        }
+    }
+
+    async fn info(&self) -> Result<EngineInfo, Problem> {
+        let info = self.engine.ask(engine::get("/info")).await?;
+        Ok(serde_json::from_value(info).map_err(|error| self.engine.failed(&error.to_string()))?)
+    }
+}

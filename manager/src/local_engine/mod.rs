@@ -1,0 +1,179 @@
+//! The Docker Engine of this machine: it follows the daemon into its swarm and out of it, and is paired with it.
+//!
+//! Nothing is stored here. Each pass (`follower`) compares what the two report, so it does not matter which of them was
+//! restarted, started late or was reset. An engine in another swarm is left alone. The leader's side is [`crate::pairing`].
+
+mod follower;
+mod join;
+mod pair;
+mod problem;
+mod step;
+
+use std::{
+    fmt,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use skep_proto::skep::GetStatusResponse;
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use self::{follower::Follower, problem::Problem};
+pub use self::{join::EngineJoinOptions, pair::send as pair};
+use crate::{
+    daemon::{Daemon, State},
+    socket_mounts::SocketMounts,
+};
+
+/// Interval for noticing that an engine was reset or joined another swarm.
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+/// Delay after the first failed pass. It doubles up to [`CHECK_INTERVAL`].
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Interval for noticing a leader that knows pairs. A takeover waits for that.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// How long `init`, `join` and `leave` wait for the engine. After that it follows in the background.
+const FOLLOW_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// Which engine the daemon pairs with, and how.
+#[derive(Clone, Debug)]
+pub struct EngineConfig {
+    /// The engine's socket.
+    pub socket: PathBuf,
+    /// Whether the engine joins and leaves with the daemon. If not, it is paired only if it is in the swarm anyway.
+    pub follows: bool,
+    /// The daemon's socket for Docker's API, which tasks get in place of the engine's.
+    pub api_socket: Option<PathBuf>,
+}
+
+/// Access to the loops that work with the engine, if the daemon has one. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct EngineHandle {
+    paired: Arc<OnceLock<LocalEngine>>,
+    /// Reports on the containers that mount a Docker socket.
+    pub socket_mounts: SocketMounts,
+}
+
+impl EngineHandle {
+    /// The engine that [`start`] was given.
+    pub fn get(&self) -> Option<&LocalEngine> {
+        self.paired.get()
+    }
+}
+
+impl fmt::Debug for EngineHandle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.get().map(|engine| &engine.config).fmt(f)
+    }
+}
+
+/// Gives the daemon its engine, if it has one. The returned future keeps the two paired until `shutdown`.
+pub fn start(
+    config: Option<EngineConfig>,
+    daemon: Daemon,
+    shutdown: CancellationToken,
+) -> impl Future<Output = ()> {
+    if let Some(config) = config {
+        daemon.config().engine.paired.get_or_init(|| LocalEngine::new(config));
+    }
+    async move {
+        match daemon.engine() {
+            Some(engine) => shutdown.run_until_cancelled(engine.run(&daemon)).await,
+            None => shutdown.run_until_cancelled(pair::release_engine(&daemon)).await,
+        };
+    }
+}
+
+/// The result of the last pass.
+#[derive(Clone, Debug, Default)]
+struct Outcome {
+    /// The number of requests for a pass that had been made when it began.
+    requests: u64,
+    /// The engine's node ID, if it is in the daemon's swarm.
+    node_id: Option<String>,
+    problem: Option<String>,
+}
+
+/// Keeps one engine paired.
+pub struct LocalEngine {
+    config: EngineConfig,
+    options: Mutex<EngineJoinOptions>,
+    /// Counts the requests for a pass.
+    requests: watch::Sender<u64>,
+    outcome: watch::Sender<Outcome>,
+}
+
+impl LocalEngine {
+    fn new(config: EngineConfig) -> LocalEngine {
+        let (options, requests, outcome) = Default::default();
+        LocalEngine { config, options, requests, outcome }
+    }
+
+    /// Makes the engine follow the daemon. Returns when the daemon has ended; safe to drop.
+    async fn run(&self, daemon: &Daemon) {
+        let mut follower = Follower::new(daemon.clone(), self.config.clone());
+        let (mut state, mut requested) = (daemon.watch_state(), self.requests.subscribe());
+        let mut retry_delay = RETRY_DELAY;
+        loop {
+            state.mark_unchanged();
+            let requests = *requested.borrow_and_update();
+            let result = follower.pass(&self.options).await;
+            let (delay, next) = match &result {
+                Ok(()) => (CHECK_INTERVAL, RETRY_DELAY),
+                Err(Problem::OldLeader) => (LEADER_CHECK_INTERVAL, RETRY_DELAY),
+                Err(_) => (retry_delay, CHECK_INTERVAL.min(retry_delay * 2)),
+            };
+            retry_delay = next;
+            let is_in_swarm = matches!(daemon.state(), State::Active(_));
+            let problem = result.err().filter(|_| is_in_swarm).map(|problem| problem.to_string());
+            if problem.is_some() && problem != self.problem() {
+                warn!(problem, "the Docker Engine of this machine is not paired");
+            }
+            self.outcome.send_replace(Outcome { requests, node_id: follower.node_id(), problem });
+            tokio::select! {
+                () = sleep(delay) => {}
+                _ = requested.changed() => {}
+                changed = state.changed() => if changed.is_err() {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Sets how the engine joins the next swarm.
+    pub fn set_options(&self, options: EngineJoinOptions) {
+        *self.options.lock() = options;
+    }
+
+    /// Waits until the engine has followed the daemon's current state, or has failed to.
+    pub async fn follow(&self) {
+        self.requests.send_modify(|requests| *requests += 1);
+        let wanted = *self.requests.borrow();
+        let mut outcome = self.outcome.subscribe();
+        let done = outcome.wait_for(|outcome| outcome.requests >= wanted);
+        if timeout(FOLLOW_TIMEOUT, done).await.is_err() {
+            self.outcome.send_modify(|own| own.problem = Some(Problem::TimedOut.to_string()));
+        }
+    }
+
+    /// Why the engine is not paired, and what to do.
+    pub fn problem(&self) -> Option<String> {
+        self.outcome.borrow().problem.clone()
+    }
+
+    /// Adds the engine's part of the daemon's status.
+    pub fn describe(&self, status: &mut GetStatusResponse) {
+        status.engine_socket = self.config.socket.display().to_string();
+        let Outcome { node_id, problem, .. } = self.outcome.borrow().clone();
+        status.engine_problem = problem.unwrap_or_default();
+        if let Some(node_id) = node_id.filter(|_| !status.node_id.is_empty()) {
+            status.engine_node_id = node_id;
+        }
+    }
+}

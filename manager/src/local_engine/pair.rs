@@ -1,0 +1,94 @@
+//! Asks the leader to pair the daemon with its engine.
+
+use std::{io::ErrorKind, os::unix::fs::MetadataExt as _, time::Duration};
+
+use skep_ca::{NodeKey, pairing_proof};
+use skep_proto::{
+    pairing::{SOCKET_LABEL, is_pair, label},
+    skep::{PairRequest, pairing_client::PairingClient},
+    swarmkit,
+};
+use tokio::{
+    fs,
+    net::UnixStream,
+    time::{sleep, timeout},
+};
+use tonic::Status;
+use zeroize::Zeroizing;
+
+use super::{CHECK_INTERVAL, EngineConfig, Problem, step::EngineInfo};
+use crate::{
+    daemon::{Daemon, State},
+    node::{Node, chain},
+};
+
+/// Timeout for the call, which is one write.
+const PAIR_TIMEOUT: Duration = Duration::from_secs(10);
+/// The engine's node key, below its data folder. A worker's key is not encrypted.
+const ENGINE_KEY: &str = "swarm/certificates/swarm-node.key";
+
+/// Sends the request in the name of this node.
+pub async fn send(node: &Node, request: PairRequest) -> Result<(), Status> {
+    let call = async {
+        if let Some(manager) = node.manager() {
+            return PairingClient::new(manager.local_service()).pair(request).await;
+        }
+        let channel = node.connect_to_manager().await;
+        let channel = channel.map_err(|error| Status::unavailable(chain(&error)))?;
+        PairingClient::new(channel).pair(request).await
+    };
+    let answer = timeout(PAIR_TIMEOUT, call).await;
+    answer.map_err(|_| Status::deadline_exceeded("the leader did not answer"))?.map(drop)
+}
+
+/// Ends the pair of a manager that now runs without an engine. Never returns; safe to drop.
+pub async fn release_engine(daemon: &Daemon) {
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        if let State::Active(node) = daemon.state()
+            && node.paired_engine().is_some()
+            && let Err(status) = send(&node, PairRequest::default()).await
+        {
+            tracing::debug!(error = status.message(), "ending the pair failed; retrying");
+        }
+    }
+}
+
+/// Whether this node is a manager whose store has a node with this ID.
+pub fn is_stored(node: &Node, id: &str) -> bool {
+    node.manager().is_some_and(|manager| manager.view().get_text::<swarmkit::Node>(id).is_some())
+}
+
+/// Whether the store already has what the request asks for. `None` on a worker.
+pub fn is_current(node: &Node, request: &PairRequest) -> Option<bool> {
+    let view = node.manager()?.view();
+    let own = view.get::<swarmkit::Node>(&node.identity().node_id);
+    let engine = view.get_text::<swarmkit::Node>(&request.engine_node_id);
+    Some(own.zip(engine).is_some_and(|(own, engine)| {
+        is_pair(own, engine) && label(engine, SOCKET_LABEL).unwrap_or("") == request.api_socket
+    }))
+}
+
+/// Signs the claim with the engine's key.
+pub async fn proof(engine: &EngineInfo, daemon_id: &str) -> Result<Vec<u8>, Problem> {
+    let path = engine.docker_root_dir.join(ENGINE_KEY);
+    let failed = |error: String| Problem::Key { path: path.clone(), error };
+    let pem = Zeroizing::new(fs::read(&path).await.map_err(|error| failed(chain(&error)))?);
+    NodeKey::from_pem(&pem)
+        .and_then(|key| pairing_proof::sign(&key, daemon_id, &engine.swarm.node_id))
+        .map_err(|error| failed(chain(&error)))
+}
+
+/// The path of the daemon's socket, if the engine finds it there. It may not if one of them runs in a container, and it
+/// rejects tasks that mount a missing path.
+pub async fn socket_for_tasks(config: &EngineConfig) -> Option<String> {
+    let path = fs::canonicalize(config.api_socket.as_ref()?).await.ok()?.to_str()?.to_owned();
+    let own = fs::metadata(&path).await.ok()?;
+    let pid = UnixStream::connect(&config.socket).await.ok()?.peer_cred().ok()?.pid()?;
+    let is_visible = match fs::metadata(format!("/proc/{pid}/root{path}")).await {
+        Ok(theirs) => (theirs.dev(), theirs.ino()) == (own.dev(), own.ino()),
+        // An unprivileged daemon that sees the engine's process runs on the same host.
+        Err(error) => error.kind() == ErrorKind::PermissionDenied,
+    };
+    is_visible.then_some(path)
+}

@@ -1,0 +1,59 @@
+//! What keeps the engine from being paired, and how to change that.
+
+use std::path::{Path, PathBuf};
+
+use skep_docker::server::error::ApiError;
+use tonic::{Code, Status};
+
+use crate::node::NodeError;
+
+/// Why the engine is not paired.
+#[derive(Debug, thiserror::Error)]
+pub enum Problem {
+    #[error(
+        "The Docker Engine is in another swarm. To add it to this one, make it leave that one: docker -H unix://{socket} swarm leave"
+    )]
+    OtherSwarm { socket: PathBuf },
+    #[error(
+        "The node of the Docker Engine was removed from the swarm. To add it again: docker -H unix://{socket} swarm leave"
+    )]
+    Removed { socket: PathBuf },
+    #[error("The Docker Engine has not finished joining a swarm: {error}")]
+    Pending { error: String },
+    #[error("The Docker Engine has not followed skepd yet. Check again with 'skep status'")]
+    TimedOut,
+    #[error(
+        "The Docker Engine is not in the swarm, and only managers know the join token. Join it: docker -H unix://{socket} swarm join --token TOKEN MANAGER"
+    )]
+    NoToken { socket: PathBuf },
+    #[error("The Docker Engine cannot join: no manager accepts connections at {addrs}")]
+    NoManager { addrs: String },
+    #[error("The Docker Engine cannot join: {0}")]
+    Join(ApiError),
+    #[error("The Docker Engine cannot join yet: {0}")]
+    Token(#[from] NodeError),
+    #[error(
+        "This machine is listed as two nodes until a manager with Skep 0.3.0 or newer is the leader. Continue the takeover or the upgrade"
+    )]
+    OldLeader,
+    #[error(
+        "skepd needs to read the key of the Docker Engine to pair with it, {path}: {error}. Run skepd as root on the host"
+    )]
+    Key { path: PathBuf, error: String },
+    #[error("Pairing with the Docker Engine failed, and is retried: {0}")]
+    Leader(String),
+    #[error(transparent)]
+    Api(#[from] ApiError),
+}
+
+impl Problem {
+    /// What an error of `Pair` means.
+    pub fn of_pairing(status: &Status, socket: &Path) -> Problem {
+        match status.code() {
+            Code::Unimplemented => Problem::OldLeader,
+            // The engine itself does not notice that.
+            Code::NotFound => Problem::Removed { socket: socket.to_owned() },
+            _ => Problem::Leader(status.message().to_owned()),
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Keeps the labels of pairs and the form of role constraints up to date.
+//!
+//! The role manager runs this before it changes a role. The order of the writes is such that a manager that does not know
+//! pairs can become the leader after any of them without stopping a task.
+
+use skep_objects::{node::ignores_pairs, task};
+use skep_proto::{
+    pairing::{is_managers_engine, partner_id},
+    role_constraint::Form,
+    swarmkit::{Node, Service, Task, TaskState},
+};
+use skep_store::{By, Change, Commit, Event, Object, Store, StoreError, Tables, Tx, UpdateError};
+
+use super::labels;
+
+type Written = Result<(), UpdateError<StoreError>>;
+
+/// Tracks whether anything needs to be written.
+pub struct Reconciler {
+    /// The form of the stored constraints. `None` while a pass is due.
+    form: Option<Form>,
+}
+
+impl Reconciler {
+    /// Starts with a pass due.
+    pub fn new() -> Reconciler {
+        Reconciler { form: None }
+    }
+
+    /// Notes the changes of nodes and services in a commit.
+    pub fn observe(&mut self, commit: &Commit) {
+        self.form.take_if(|form| {
+            commit.events.iter().any(|event| match event {
+                Event::Node(change) => affects_labels(change),
+                Event::Service(change) => change.new.iter().any(|new| form.changes_service(new)),
+                _ => false,
+            })
+        });
+    }
+
+    /// Makes a pass if one is due. Returns false if it has to be retried.
+    pub async fn run(&mut self, store: &Store) -> bool {
+        if self.form.is_none() {
+            match reconcile(store).await {
+                Ok(form) => self.form = Some(form),
+                Err(error) => tracing::warn!(%error, "updating paired nodes failed; retrying"),
+            }
+        }
+        self.form.is_some()
+    }
+}
+
+/// A pass visits all nodes, so workers cause none unless half of a pair is removed.
+fn affects_labels(change: &Change<Node>) -> bool {
+    let is_manager = |node: &Node| labels::is_or_becomes_manager(node) || is_managers_engine(node);
+    match (change.old.as_deref(), change.new.as_deref()) {
+        (Some(old), Some(new)) => {
+            (is_manager(old) || is_manager(new))
+                && (old.role, &old.spec, ignores_pairs(old))
+                    != (new.role, &new.spec, ignores_pairs(new))
+        }
+        (old, new) => old.or(new).is_some_and(|n| is_manager(n) || partner_id(n).is_some()),
+    }
+}
+
+async fn reconcile(store: &Store) -> Result<Form, UpdateError<StoreError>> {
+    write_each(store, labels::has_stale_pair_labels, labels::update_pair).await?;
+    let form = labels::constraint_form(&store.view());
+    // The labels exist for as long as any constraint names them.
+    if form == Form::Role {
+        translate_services(store, form).await?;
+    }
+    let is_stale = |_: &Tables, node: &Node| labels::has_stale_constraint_labels(node, form);
+    write_each(store, is_stale, |tx, id| labels::update_for_constraints(tx, id, form)).await?;
+    if form == Form::Label {
+        translate_services(store, form).await?;
+    }
+    Ok(form)
+}
+
+/// The versions of the specs stay the same, so no task becomes outdated.
+async fn translate_services(store: &Store, form: Form) -> Written {
+    let services = select(store, |_, service: &Service| form.changes_service(service));
+    let translate = |tx: &mut Tx, id: &str| modify(tx, id, |own| form.apply_to_service(own));
+    write(store, &services, translate).await?;
+    // Schedulers read the constraints of the task.
+    let unassigned: Vec<String> = {
+        let view = store.view();
+        let services = services.iter().filter_map(|id| id.parse().ok());
+        let tasks = services.flat_map(|service| view.find::<Task>(By::Service(service)));
+        let tasks = tasks.filter(|task| task::state(task) < TaskState::Assigned as i32);
+        tasks.map(|task| task.id.clone()).collect()
+    };
+    let translate = |task: &mut Task| task.spec.iter_mut().for_each(|s| form.apply_to_task(s));
+    write(store, &unassigned, |tx, id| modify(tx, id, translate)).await
+}
+
+fn modify<T: Object>(tx: &mut Tx, id: &str, change: impl Fn(&mut T)) -> Result<(), StoreError> {
+    let Some(stored) = tx.get_text::<T>(id) else { return Ok(()) };
+    let mut object = T::clone(stored);
+    change(&mut object);
+    tx.update(object).map(drop)
+}
+
+async fn write_each(
+    store: &Store,
+    is_stale: impl Fn(&Tables, &Node) -> bool,
+    update: impl Fn(&mut Tx, &str) -> Result<(), StoreError>,
+) -> Written {
+    write(store, &select(store, is_stale), update).await
+}
+
+fn select<T: Object>(store: &Store, is_selected: impl Fn(&Tables, &T) -> bool) -> Vec<String> {
+    let view = store.view();
+    let selected = view.all::<T>().filter(|object| is_selected(&view, object));
+    selected.map(|object| object.id().to_owned()).collect()
+}
+
+async fn write(
+    store: &Store,
+    ids: &[String],
+    update: impl Fn(&mut Tx, &str) -> Result<(), StoreError>,
+) -> Written {
+    store.batch_of_any_size(ids, |tx, id| update(tx, id)).await.into_iter().collect()
+}

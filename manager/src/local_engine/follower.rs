@@ -11,6 +11,7 @@ use tracing::info;
 use super::{
     EngineConfig, EngineJoinOptions, Problem, join, pair,
     step::{self, EngineInfo, Step},
+    unit,
 };
 use crate::{
     daemon::{Daemon, State},
@@ -57,7 +58,6 @@ impl Follower {
         if self.node().is_some_and(|node| node.manager().is_some()) {
             options.lock().token = Default::default();
         }
-        // Asking would start an engine that systemd activates by its socket.
         if self.node().is_none() && self.membership.engine_id.is_none() {
             return Ok(());
         }
@@ -160,6 +160,9 @@ impl Follower {
     }
 
     async fn info(&self) -> Result<EngineInfo, Problem> {
+        if unit::is_stopped(&self.config.socket).await {
+            return Err(Problem::Stopped);
+        }
         let info = self.engine.ask(engine::get("/info")).await?;
         Ok(serde_json::from_value(info).map_err(|error| self.engine.failed(&error.to_string()))?)
     }

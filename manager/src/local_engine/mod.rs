@@ -8,6 +8,7 @@ mod join;
 mod pair;
 mod problem;
 mod step;
+pub(crate) mod unit;
 
 use std::{
     fmt,

@@ -22,6 +22,8 @@ pub enum Problem {
     Pending { error: String },
     #[error("The Docker Engine has not followed skepd yet. Check again with 'skep status'")]
     TimedOut,
+    #[error("The Docker Engine is stopped. Start it: systemctl start docker")]
+    Stopped,
     #[error(
         "The Docker Engine is not in the swarm, and only managers know the join token. Join it: docker -H unix://{socket} swarm join --token TOKEN MANAGER"
     )]

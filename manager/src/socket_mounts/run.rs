@@ -22,7 +22,10 @@ use super::{
     side::SwarmApi,
     sockets::Sockets,
 };
-use crate::daemon::{Daemon, State};
+use crate::{
+    daemon::{Daemon, State},
+    local_engine::unit,
+};
 
 /// The interval between passes doubles from the first value to the second. It starts again when the daemon or the engine
 /// changes, because the other one follows within seconds and without an event.
@@ -103,7 +106,9 @@ pub async fn run(sockets: Sockets, daemon: Daemon, shutdown: CancellationToken) 
 
 async fn follow_engine(engine: &Engine, started: &Notify, changed: &Notify) {
     loop {
-        if let Ok(starts) = containers::starts(engine).await {
+        if !unit::is_stopped(engine.socket()).await
+            && let Ok(starts) = containers::starts(engine).await
+        {
             changed.notify_one();
             let mut starts = pin!(starts);
             while starts.next().await.is_some() {
@@ -166,6 +171,7 @@ impl Passes {
     }
 
     async fn pass(&mut self, probe: bool) -> anyhow::Result<Vec<SocketMount>> {
+        anyhow::ensure!(!unit::is_stopped(self.engine.socket()).await, "the engine is stopped");
         let mut containers = containers::running(&self.engine).await?;
         containers.retain(|container| mounts_socket(container, &self.sockets));
         if containers.is_empty() {

@@ -2,5 +2,6 @@
 
 mod curl;
 mod machine;
+mod pairs;
 mod restarts;
 mod sockets;

@@ -1,0 +1,139 @@
+//! Machines become one node, and change their role, without a restart of their containers.
+
+use skep_testkit::released::releases;
+
+use super::machine::{IMAGE, Machine, eventually, wait_for_output};
+
+fn create_global(manager: &Machine, name: &str, constraint: &str) {
+    let create = ["service", "create", "-d", "--no-resolve-image", "--mode=global", "--name", name];
+    let rest = ["--stop-grace-period=0s", "--constraint", constraint, IMAGE, "sleep", "1000"];
+    manager.docker(&[&create[..], &rest].concat()).unwrap();
+}
+
+/// Waits until the machine runs exactly these services, and returns the IDs of their containers.
+#[track_caller]
+fn runs(machine: &Machine, services: &[&str]) -> Vec<String> {
+    let format = r#"{{.Label "com.docker.swarm.service.name"}} {{.ID}}"#;
+    eventually(&format!("the containers of {services:?}"), || {
+        let listed = machine.engine_docker(&["ps", "--format", format]).unwrap();
+        let mut rows: Vec<_> = listed.lines().filter_map(|line| line.split_once(' ')).collect();
+        rows.sort_unstable();
+        let (names, ids): (Vec<_>, Vec<_>) = rows.iter().map(|r| (r.0, r.1.to_owned())).unzip();
+        if names == services { Ok(ids) } else { Err(listed) }
+    })
+}
+
+/// Waits until the swarm has exactly these machines, under the IDs of their engines, with these roles.
+#[track_caller]
+fn lists(manager: &Machine, machines: &[(&Machine, &str)]) {
+    let rows =
+        machines.iter().map(|(machine, role)| format!("{} Ready {role}", engine_id(machine)));
+    let format = "{{.ID}} {{.Status}} {{if .ManagerStatus}}manager{{else}}worker{{end}}";
+    let expected = rows.collect::<Vec<_>>().join("\n");
+    wait_for_output(&expected, || manager.docker(&["node", "ls", "--format", format]));
+}
+
+fn engine_id(machine: &Machine) -> String {
+    machine.engine_docker(&["info", "--format", "{{.Swarm.NodeID}}"]).unwrap()
+}
+
+fn join_engine(machine: &Machine, manager: &Machine) {
+    let token = manager.docker(&["swarm", "join-token", "--quiet", "worker"]).unwrap();
+    let addr = manager.host().addr().to_string();
+    machine.engine_docker(&["swarm", "join", "--token", &token, &addr]).unwrap();
+}
+
+/// Makes `leader` lead, and waits until it has started a service on `machine`. By then it has checked all constraints.
+fn lead_and_schedule(leader: &Machine, machine: &Machine) {
+    eventually("the transfer", || machine.skep(&["raft", "transfer", leader.host().name()]));
+    eventually("the new leader", || machine.docker(&["service", "ls"]));
+    create_global(machine, "sentinel", &format!("node.id=={}", engine_id(machine)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_existing_worker_is_paired_promoted_demoted_and_removed() {
+    let Some(machines) = Machine::start(2).await else { return };
+    let (first, second) = (&machines[0], &machines[1]);
+    machines.iter().for_each(|machine| machine.start_skepd(&[]));
+    first.init();
+    create_global(first, "all", "node.platform.os==linux");
+    create_global(first, "managers", "node.role==manager");
+    create_global(first, "workers", "node.role==worker");
+    join_engine(second, first);
+    let before = runs(second, &["all", "workers"]);
+
+    second.join(first, "worker");
+    lists(first, &[(first, "manager"), (second, "worker")]);
+    assert_eq!(runs(second, &["all", "workers"]), before);
+
+    let name = second.host().name();
+    first.docker(&["node", "update", "--role=manager", "--label-add=a=b", name]).unwrap();
+    lists(second, &[(first, "manager"), (second, "manager")]);
+    assert_eq!(runs(second, &["all", "managers"])[0], before[0]);
+    let labels = second.docker(&["node", "inspect", "--format", "{{.Spec.Labels}}", "self"]);
+    assert_eq!(labels.unwrap(), "map[a:b]");
+
+    first.skep(&["node", "demote", name]).unwrap();
+    lists(first, &[(first, "manager"), (second, "worker")]);
+    assert_eq!(runs(second, &["all", "workers"])[0], before[0]);
+    let format = r#"{{.Actor.ID}} {{index .Actor.Attributes "role.new"}}"#;
+    let events = ["events", "--since=10m", "--until=0s", "--filter=type=node", "--format", format];
+    let events = first.docker(&events).unwrap();
+    assert!(events.contains(&format!("{} manager", engine_id(second))), "{events}");
+
+    assert!(first.docker(&["node", "rm", name]).is_err(), "it is ready");
+    first.docker(&["node", "rm", "--force", name]).unwrap();
+    lists(first, &[(first, "manager")]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stock_leader_keeps_the_tasks_of_a_paired_manager() {
+    let Some(machines) = Machine::start(2).await else { return };
+    let (paired, stock) = (&machines[0], &machines[1]);
+    paired.start_skepd(&[]);
+    paired.init();
+    create_global(paired, "managers", "node.role==manager");
+    create_global(paired, "workers", "node.role==worker");
+    let before = runs(paired, &["managers"]);
+    join_engine(stock, paired);
+    paired.docker(&["node", "promote", stock.host().name()]).unwrap();
+    lists(paired, &[(paired, "manager"), (stock, "manager")]);
+    let format = "{{.Spec.TaskTemplate.Placement.Constraints}}";
+    let shown = paired.docker(&["service", "inspect", "--format", format, "managers"]);
+    assert_eq!(shown.unwrap(), "[node.role==manager]");
+
+    lead_and_schedule(stock, paired);
+    assert_eq!(runs(paired, &["managers", "sentinel"])[0], before[0]);
+    runs(stock, &["managers"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upgrade_moves_no_container_until_the_operator_switches() {
+    // The release in which a paired engine was a node of its own.
+    let Some(release) = releases().into_iter().find(|r| r.name() == "2c7079a") else { return };
+    let Some(machines) = Machine::start(1).await else { return };
+    let machine = &machines[0];
+    machine.start_skepd_from(&release.skepd(), &[]);
+    machine.init();
+    create_global(machine, "db", "node.role==worker");
+    create_global(machine, "proxy", "node.role==manager");
+    let before = runs(machine, &["db"]);
+    let old_ids = machine.docker(&["node", "ls", "--quiet"]).unwrap();
+    assert_eq!(old_ids.lines().count(), 2);
+
+    machine.stop_skepd();
+    machine.start_skepd(&[]);
+    lists(machine, &[(machine, "manager")]);
+    for id in old_ids.lines() {
+        let resolved = machine.docker(&["node", "inspect", "--format", "{{.ID}}", id]);
+        assert_eq!(resolved.unwrap(), engine_id(machine));
+    }
+    let doctor = machine.skep(&["doctor"]).unwrap_or_else(|error| error.to_string());
+    assert!(doctor.contains("when you switch: db."), "{doctor}");
+
+    machine
+        .skep(&["service", "update", "-d", "--constraint-rm", "node.role==worker", "db"])
+        .unwrap();
+    machine.skep(&["node", "update", "--label-rm", "skep.placement-role", "self"]).unwrap();
+    assert_eq!(runs(machine, &["db", "proxy"])[0], before[0]);
+}

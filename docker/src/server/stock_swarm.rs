@@ -1,7 +1,7 @@
 //! Lets the engine answer for its own swarm when the daemon cannot: before a takeover, and during and after an undo. Clients
 //! of this socket then work as they do with the engine's.
 
-use skep_proto::skep::{DaemonState, GossipPort};
+use skep_proto::skep::DaemonState;
 
 use super::{Context, engine::Engine, state};
 
@@ -14,14 +14,12 @@ pub(super) async fn engine_for<'c>(context: &'c Context, path: &str) -> Option<&
     let engine = context.engine.as_ref()?;
     let enters_swarm = matches!(path, "/swarm/init" | "/swarm/join");
     let is_about_swarm = SWARM_PATHS.contains(&path.split('/').nth(1)?);
-    if enters_swarm || !is_about_swarm || context.backend.leading().is_some() {
+    if enters_swarm || !is_about_swarm || context.backend.replica().is_some() {
         return None;
     }
     let daemon = state::status(&context.backend).await.ok()?;
     let is_outside = daemon.state() == DaemonState::Inactive;
-    // Only a running manager reports the gossip port. A demoted one keeps its certificate for some more seconds.
-    let runs_manager = daemon.gossip_port() != GossipPort::Unspecified;
-    if runs_manager || (!is_outside && matches!(path, "/swarm/leave" | "/swarm/unlock")) {
+    if !is_outside && matches!(path, "/swarm/leave" | "/swarm/unlock") {
         return None;
     }
     let info = engine.get_json("/info").await.ok()?;

@@ -20,10 +20,13 @@ use tokio::{net::TcpStream, time::timeout};
 use zeroize::Zeroizing;
 
 use super::Problem;
-use crate::{control_socket::Switch, daemon::Daemon, node::Node};
+use crate::{
+    control_socket::Switch,
+    daemon::Daemon,
+    node::{FALLBACK_PORT, Node},
+    options::MANAGER_PORT,
+};
 
-/// The engine would listen there if its node was promoted.
-const LISTEN_ADDR: &str = "0.0.0.0:2377";
 /// Timeout for a manager to accept a connection. The first one is on this machine.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for an engine to join: it stops waiting for a manager after 20 s.
@@ -67,7 +70,7 @@ pub async fn join(
     }
     let manager = first_reachable(managers(daemon)).await?;
     let body = json!({
-        "ListenAddr": LISTEN_ADDR,
+        "ListenAddr": format!("0.0.0.0:{}", manager_port(daemon)),
         "AdvertiseAddr": advertised_ip(daemon).map(|ip| ip.to_string()).unwrap_or_default(),
         "DataPathAddr": options.data_path_addr,
         "RemoteAddrs": [manager],
@@ -88,6 +91,12 @@ pub async fn activate(daemon: &Daemon, id: &str) -> Result<(), Problem> {
     };
     let activated = machines::modify_stored(&mut control, id, activate).await;
     activated.map_err(|status| Problem::Leader(status.message().to_owned()))
+}
+
+/// The port on which the engine listens if an undo promotes it. It cannot be changed later.
+fn manager_port(daemon: &GetStatusResponse) -> u16 {
+    let own = daemon.listen_addr.parse::<SocketAddr>();
+    if own.is_ok_and(|addr| addr.port() == MANAGER_PORT) { FALLBACK_PORT } else { MANAGER_PORT }
 }
 
 fn is_manager(daemon: &GetStatusResponse) -> bool {

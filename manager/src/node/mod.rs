@@ -53,6 +53,7 @@ pub use address::is_specific;
 pub use error::{NodeError, chain};
 pub use files::{FolderLock, NodeFiles};
 pub use manager::Manager;
+pub use port::FALLBACK_PORT;
 pub use raft_admin::RaftAdminService;
 pub use restore::RestorePlan;
 pub use start::NodeTask;

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The port of a manager that joins while the Docker Engine of its machine is still a manager.
-const FALLBACK_PORT: u16 = 2378;
+pub const FALLBACK_PORT: u16 = 2378;
 
 /// Binds the listener of a manager, and saves its port.
 pub struct PortBinder<'a> {

@@ -37,7 +37,9 @@ pub fn claim(tx: &mut Tx, daemon_id: &str, request: &PairRequest) -> Result<(), 
     let mut engine = Node::clone(wanted(tx, &request.engine_node_id)?);
     if !is_pair(&daemon, &engine) {
         authorize(tx, &daemon, &engine, &request.proof)?;
-        if !request.is_new && would_exclude_services(tx, &daemon, &engine) {
+        if request.is_new {
+            labels::set(&mut engine, labels::OWN_PORT_LABEL, Some("true"));
+        } else if would_exclude_services(tx, &daemon, &engine) {
             labels::set(&mut engine, PLACEMENT_ROLE_LABEL, Some(WORKER));
         }
     }

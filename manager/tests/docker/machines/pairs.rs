@@ -136,4 +136,24 @@ async fn an_upgrade_moves_no_container_until_the_operator_switches() {
         .unwrap();
     machine.skep(&["node", "update", "--label-rm", "skep.placement-role", "self"]).unwrap();
     assert_eq!(runs(machine, &["db", "proxy"])[0], before[0]);
+
+    // That release gave the engine the daemon's port, so a promotion would take it down.
+    let undo = ["takeover", "undo", "--yes", "--wait=1s", "--to", machine.host().name()];
+    let refusal = machine.skep(&undo).unwrap_err().to_string();
+    assert!(refusal.contains("uses port 2377"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_swarm_can_be_handed_to_its_engine() {
+    let Some(machines) = Machine::start(1).await else { return };
+    let machine = &machines[0];
+    machine.start_skepd(&[]);
+    machine.init();
+    create_global(machine, "proxy", "node.role==manager");
+    let before = runs(machine, &["proxy"]);
+    machine.skep(&["takeover", "undo", "--yes", "--to", machine.host().name()]).unwrap();
+    let format = "{{.ManagerStatus.Leader}} {{.Spec.Labels}}";
+    let node = machine.engine_docker(&["node", "inspect", "--format", format, "self"]);
+    assert_eq!(node.unwrap(), "true map[]");
+    assert_eq!(runs(machine, &["proxy"]), before);
 }

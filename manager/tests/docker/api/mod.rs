@@ -1,6 +1,8 @@
 //! `docker` commands print the same with a stock manager and with Skep, which is paired with a stock engine.
 
 pub mod blank;
+mod no_quorum;
+mod plugins;
 pub mod script;
 mod side;
 
@@ -11,12 +13,17 @@ use std::{
 
 use script::{Command, Runs};
 use side::Side;
-use skep_testkit::skepd_process::{Skepd, SkepdOptions};
+use skep_testkit::{
+    docker_hosts::DockerHost,
+    skepd_process::{Skepd, SkepdOptions},
+};
 use tokio::task::block_in_place;
 
 use crate::{services::spec::IMAGE, support::engines};
 
 const COMMANDS: &str = include_str!("commands.txt");
+const PAIRED_COMMANDS: &str = include_str!("paired.txt");
+const SKEPD: &str = env!("CARGO_BIN_EXE_skepd");
 /// `docker node ls` sorts by name: both managers come before their workers.
 const MANAGER: &str = "a-manager";
 /// Commands that run together at most: clients are slow to start.
@@ -28,22 +35,50 @@ pub const ERROR: &str = "Error response from daemon: ";
 async fn docker_commands_print_what_they_do_with_a_stock_manager() {
     let Some(engines) = engines(3).await else { return };
     let [manager, worker, paired] = engines.hosts() else { panic!("three were asked for") };
-    let options = SkepdOptions::new(env!("CARGO_BIN_EXE_skepd"), MANAGER)
-        .on(paired.network().clone())
-        .argument("--engine")
-        .argument(format!("unix://{}", paired.socket().display()))
-        // The commands join it, as they do with the worker of the stock manager.
-        .argument("--engine-worker=false");
-    let skepd = Skepd::start(options).await.unwrap();
-    let images = [worker, paired].map(|e| block_in_place(|| e.import_busybox(IMAGE)).unwrap());
-    let own = skepd.control().with_file_name("docker.sock");
+    let images =
+        [manager, worker, paired].map(|e| block_in_place(|| e.import_busybox(IMAGE)).unwrap());
     let addrs = [manager, paired].map(|engine| engine.addr().to_string());
-    let stock = Side::new(&manager.socket(), manager.name(), &addrs[0], worker, &images[0]);
-    let ours = Side::new(&own, MANAGER, &addrs[1], paired, &images[1]);
+    let clients = clients();
 
-    let commands = script::parse(COMMANDS);
+    // A manager without tasks, and a worker. The commands join the engine, as they do with the stock worker.
+    let skepd =
+        Skepd::start(beside(paired, MANAGER).argument("--engine-worker=false")).await.unwrap();
+    let stock = Side::new(&manager.socket(), manager.name(), &addrs[0], worker, &images[1]);
+    let ours = Side::new(&socket(&skepd), MANAGER, &addrs[1], paired, &images[2]);
+    compare(COMMANDS, &stock, &ours, &clients);
+    drop(skepd);
+
+    // One machine that is manager and runs the tasks. It reuses the engines, which are slow to start.
+    plugins::install(manager);
+    plugins::install(paired);
+    let skepd = Skepd::start(beside(paired, paired.name())).await.unwrap();
+    let stock = Side::new(&manager.socket(), manager.name(), &addrs[0], manager, &images[0]);
+    let ours = Side::new(&socket(&skepd), paired.name(), &addrs[1], paired, &images[2]);
+    compare(PAIRED_COMMANDS, &stock, &ours, &clients);
+
+    let second =
+        Skepd::start(SkepdOptions::new(SKEPD, MANAGER).on(worker.network().clone())).await.unwrap();
+    no_quorum::local_commands_work(&skepd, second, &ours, &clients[0]).await;
+}
+
+/// A daemon on the machine of this engine.
+fn beside(engine: &DockerHost, hostname: &str) -> SkepdOptions {
+    SkepdOptions::new(SKEPD, hostname)
+        .on(engine.network().clone())
+        .argument("--engine")
+        .argument(format!("unix://{}", engine.socket().display()))
+}
+
+/// The socket of a daemon's Engine API.
+pub fn socket(skepd: &Skepd) -> PathBuf {
+    skepd.control().with_file_name("docker.sock")
+}
+
+/// Runs a script on both sides, and fails if they differ in a way that it does not list.
+fn compare(script: &str, stock: &Side, ours: &Side, clients: &[PathBuf]) {
+    let commands = script::parse(script);
     let mut found = Vec::new();
-    for (number, docker) in clients().iter().enumerate() {
+    for (number, docker) in clients.iter().enumerate() {
         println!("{}", docker.display());
         stock.reset();
         ours.reset();
@@ -52,7 +87,7 @@ async fn docker_commands_print_what_they_do_with_a_stock_manager() {
         for neighbours in all.chunk_by(|a, b| (a.runs, b.runs) == (Runs::Together, Runs::Together))
         {
             for some in neighbours.chunks(TOGETHER_MAX) {
-                found.extend(block_in_place(|| differences(some, &stock, &ours, docker)));
+                found.extend(block_in_place(|| differences(some, stock, ours, docker)));
             }
         }
     }

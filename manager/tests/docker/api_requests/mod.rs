@@ -3,7 +3,7 @@
 mod exchange;
 mod kinds;
 
-use std::{collections::BTreeSet, path::PathBuf, thread, time::Duration};
+use std::{collections::BTreeSet, thread, time::Duration};
 
 use skep_testkit::{
     skepd_process::{Skepd, SkepdOptions},
@@ -16,7 +16,7 @@ use crate::{
     api::{
         only_in_one,
         script::{self, Command},
-        unexpected,
+        socket, unexpected,
     },
     support::engines,
 };
@@ -41,10 +41,6 @@ async fn requests_are_answered_as_by_a_stock_manager() {
     });
     assert!(found.is_empty(), "{} answers differ:\n{}", found.len(), found.join("\n"));
     assert_eq!(kinds.unseen(), BTreeSet::new(), "these do not differ any more");
-}
-
-fn socket(skepd: &Skepd) -> PathBuf {
-    skepd.control().with_file_name("docker.sock")
 }
 
 /// Sends a request to both, and tells how the answers differ.

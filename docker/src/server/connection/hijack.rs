@@ -3,7 +3,7 @@
 use std::{io, time::Duration};
 
 use bytes::Bytes;
-use http::response::Parts;
+use http::{header::CONTENT_LENGTH, response::Parts};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use tokio::{
@@ -45,7 +45,8 @@ fn encode(head: &Parts) -> Vec<u8> {
         true => b"HTTP/1.1 101 UPGRADED\r\n".to_vec(),
         false => format!("HTTP/1.1 {}\r\n", head.status).into_bytes(),
     };
-    for (name, value) in &head.headers {
+    // The router adds the length of the empty body, which would hide the stream from clients.
+    for (name, value) in head.headers.iter().filter(|(name, _)| *name != CONTENT_LENGTH) {
         bytes.extend([name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"].concat());
     }
     bytes.extend(b"\r\n");

@@ -141,6 +141,7 @@ async fn an_exec_is_a_raw_stream_with_and_without_upgrade() {
         let response =
             pair.exchange(&format!("POST /exec/id/start HTTP/1.1\r\n{headers}\r\ninput")).await;
         assert!(response.starts_with(&format!("HTTP/1.1 {status}\r\n")), "{response}");
+        assert!(!response.contains("content-length"), "{response}");
         assert!(response.ends_with("\r\n\r\ninput"), "{response}");
     }
 }

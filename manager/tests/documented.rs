@@ -84,6 +84,7 @@ async fn every_served_metric_is_documented() {
         availability: node_spec::Availability::Active,
         unlock_key_file: None,
         force_new_cluster: false,
+        engine: Default::default(),
     };
     let shutdown = CancellationToken::new();
     let socket = control_socket::bind(&config.control).unwrap();

@@ -35,6 +35,12 @@ fn on_network(mut task: Task, driver: &str) -> Task {
     task
 }
 
+fn ingress() -> Vec<NetworkAttachment> {
+    let spec = Some(NetworkSpec { ingress: true, ..Default::default() });
+    let network = Some(Network { spec, ..Default::default() }.into());
+    vec![NetworkAttachment { network, ..Default::default() }]
+}
+
 fn logging(task: Task, driver: &str) -> Task {
     with_spec(task, |spec| {
         spec.log_driver = Some(Driver { name: driver.into(), ..Default::default() });
@@ -227,6 +233,7 @@ fn rejected_only_by(filter: Filter) -> (Node, Vec<Task>, Task) {
             let limited = |task| with_placement(task, |placement| placement.max_replicas = 1);
             (node("n"), on_node(limited(super::task("web.2"))), limited(task))
         }
+        Filter::Ingress => (node("n"), Vec::new(), Task { networks: ingress(), ..task }),
         Filter::Volumes => {
             let volume = Mount { r#type: 4, source: "data".into(), ..Default::default() };
             (node("n"), Vec::new(), with_mount(task, volume))
@@ -342,13 +349,10 @@ fn no_more_replicas_than_allowed_run_on_a_node() {
 
 #[test]
 fn a_task_with_published_ports_waits_until_its_node_has_an_ingress_address() {
-    let spec = Some(NetworkSpec { ingress: true, ..Default::default() });
-    let network = Some(Network { spec, ..Default::default() }.into());
-    let ingress = vec![NetworkAttachment { network, ..Default::default() }];
     let mut cluster = Cluster::of([node("n")]);
-    cluster.put(Task { networks: ingress.clone(), ..task("web.1") });
+    cluster.put(Task { networks: ingress(), ..task("web.1") });
     assert!(cluster.lines()[0].contains("no address in the ingress network on 1 node"));
-    cluster.put_node(Node { attachments: ingress, ..node("n") });
+    cluster.put_node(Node { attachments: ingress(), ..node("n") });
     assert!(cluster.lines()[0].ends_with("-> n"));
 }
 

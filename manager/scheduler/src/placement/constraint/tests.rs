@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use skep_proto::swarmkit::{
-    Annotations, EngineDescription, NodeDescription, NodeSpec, NodeStatus, Platform,
+    Annotations, EngineDescription, NodeDescription, NodeRole, NodeSpec, NodeStatus, Platform,
 };
 
 use super::*;

@@ -20,10 +20,13 @@ use tempfile::TempDir;
 /// Emulation is slow, and much slower beside a build.
 const BOOT_TIMEOUT: Duration = Duration::from_secs(900);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(900);
-const CONDITION_TIMEOUT: Duration = Duration::from_secs(240);
+const CONDITION_TIMEOUT: Duration = Duration::from_secs(420);
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 /// The address of the bridge, and the guests' default route.
 const GATEWAY: &str = "192.0.2.254";
+/// Kernel options. With random addresses, QEMU translates a program again each time it starts.
+const FAST_EMULATION: &str =
+    "norandmaps mitigations=off init_on_alloc=0 audit=0 cryptomgr.notests no_timer_check quiet";
 const BUILD_IMAGE: &str = include_str!("scripts/build-image.sh");
 
 /// The network of a test. Dropping it ends its guests, and so does the end of this process.
@@ -66,7 +69,7 @@ impl Lab {
              ip link set dev {name} master guests up
              qemu-system-x86_64 -daemonize -accel tcg -m 1536 -display none -serial file:{lab}-{name}.log \
                -kernel root/vmlinuz -initrd root/initrd.img -device virtio-rng-pci \
-               -append 'root=/dev/vda rw console=ttyS0 net.ifnames=0 mitigations=off no_timer_check quiet \
+               -append 'root=/dev/vda rw console=ttyS0 net.ifnames=0 {FAST_EMULATION} \
                  systemd.hostname={name} ip={addr}::{GATEWAY}:255.255.255.0::eth0:off' \
                -drive file=disk.img,format=raw,if=virtio,snapshot=on \
                -netdev tap,id=net,ifname={name},script=no,downscript=no \
@@ -190,8 +193,9 @@ impl Guest<'_> {
 
     /// Panics with the guest's log. With `SKEP_TEST_VM_PAUSE`, waits for a person instead.
     fn fail(&self, error: &str) {
-        let log =
-            self.try_run("journalctl -u 'skepd.*' -n 30 -o cat").unwrap_or_else(|error| error);
+        let log = self
+            .try_run("journalctl -u skepd -u docker -n 40 -o cat")
+            .unwrap_or_else(|error| error);
         let message = format!("FAILED on {}: {error}\n{log}", self.name);
         assert!(env::var_os("SKEP_TEST_VM_PAUSE").is_some(), "{message}");
         self.lab.has_failed.set(true);

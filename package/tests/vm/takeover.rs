@@ -10,6 +10,7 @@ use crate::{
 };
 
 const CONTAINERS: &str = "docker --context default ps -q | sort";
+const BOTH_READY: &str = "one:Ready:Leader two:Ready:";
 const NODE_IDS: &str = "docker node ls -q";
 /// The poller appends the status of each answer.
 const POLLS: &str = "/var/log/poller/polls";
@@ -89,9 +90,11 @@ impl Swarm<'_> {
     fn deploy(&self) {
         let Swarm { manager, worker } = self;
         // An emulated machine can stall for longer than the default heartbeat allows.
-        manager.run("docker swarm init --dispatcher-heartbeat 20s");
+        manager.run("docker swarm init --dispatcher-heartbeat 60s");
         let token = manager.run("docker swarm join-token -q worker");
-        worker.run(&format!("docker swarm join --token {token} {}", manager.addr));
+        // After 20 seconds the command fails, and the join continues in the background.
+        worker.run(&format!("docker swarm join --token {token} {} || true", manager.addr));
+        manager.wait_for(NODES, BOTH_READY);
         manager.upload(&Path::new(SOURCES).join("stack.yaml"), "stack.yaml");
         manager.run(
             "install -d -o 1000 /var/log/poller
@@ -125,7 +128,7 @@ impl Swarm<'_> {
 
     fn check_nodes_and_networks(&self) {
         let Swarm { manager, worker } = self;
-        manager.wait_for(NODES, "one:Ready:Leader two:Ready:");
+        manager.wait_for(NODES, BOTH_READY);
         // Each connection goes to the next task, which answers with the name of its node.
         let hosts =
             |addr: &str| format!("curl -s -m 5 'http://{addr}/hostname?[1-4]' | sort -u | xargs");

@@ -33,7 +33,7 @@ use crate::{
     control_socket,
     daemon::{Daemon, State},
     local_engine::EngineConfig,
-    options::{DockerAddress, DockerOptions},
+    options::{DockerAddress, DockerOptions, EngineOption},
     socket_mounts::{self, Sockets},
     systemd::ActivatedSockets,
 };
@@ -50,6 +50,7 @@ pub struct Listeners {
     ports: Vec<(TcpListener, Option<TlsAcceptor>)>,
     engine: Option<PathBuf>,
     is_engine_worker: bool,
+    is_engine_auto: bool,
     engine_access: Option<EngineAccess>,
 }
 
@@ -59,6 +60,7 @@ impl Listeners {
         Some(EngineConfig {
             socket: self.engine.clone()?,
             follows: self.is_engine_worker,
+            is_auto: self.is_engine_auto,
             api_socket: self.sockets.first().map(|(_, file)| file.path().to_owned()),
         })
     }
@@ -103,6 +105,7 @@ pub async fn bind_activated(
     activated.reject_others(&served)?;
     let own: Vec<&Path> = served.iter().map(PathBuf::as_path).chain(activated.paths()).collect();
     listeners.engine = find_engine(&options.engine, &own)?;
+    listeners.is_engine_auto = options.engine == EngineOption::Auto;
     if let (Some(engine), None) = (&listeners.engine, group) {
         listeners.engine_access = Some(EngineAccess::new(engine.clone(), served));
         return Ok(listeners);

@@ -442,6 +442,7 @@ impl Actor {
 
     /// Starts a new node. After a failure its files are deleted.
     async fn enter(&mut self, config: &Config, mode: StartMode) -> Result<Arc<Node>, DaemonError> {
+        self.files.allow_auto_engine()?;
         self.state.send_replace(State::Pending);
         match Node::start(config, self.files.clone(), self.clock.clone(), mode).await {
             Ok((node, task)) => {

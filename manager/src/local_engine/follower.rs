@@ -1,6 +1,9 @@
 //! One pass: compares the engine with the daemon, and takes the next step.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -15,7 +18,7 @@ use super::{
 };
 use crate::{
     daemon::{Daemon, State},
-    node::Node,
+    node::{Node, NodeFiles},
 };
 
 /// Timeout for an engine to leave: it first removes its tasks' containers.
@@ -40,12 +43,19 @@ pub struct Follower {
     config: EngineConfig,
     engine: Engine,
     membership: Membership,
+    opt_in_hint: Once,
 }
 
 impl Follower {
     pub fn new(daemon: Daemon, config: EngineConfig) -> Follower {
         let engine = Engine::new(&config.socket);
-        Follower { daemon, config, engine, membership: Membership::default() }
+        Follower {
+            daemon,
+            config,
+            engine,
+            membership: Membership::default(),
+            opt_in_hint: Once::new(),
+        }
     }
 
     /// The engine's node ID, if it is in the daemon's swarm.
@@ -62,7 +72,7 @@ impl Follower {
             return Ok(());
         }
         let info = match self.info().await {
-            Err(_) if !self.config.follows && self.membership.engine_id.is_none() => return Ok(()),
+            Err(_) if !self.follows() && self.membership.engine_id.is_none() => return Ok(()),
             info => info?,
         };
         let status = self.daemon.status();
@@ -77,20 +87,28 @@ impl Follower {
             Step::Pair => self.pair(&info).await,
             // After a restore it knows only former managers.
             Step::Refuse if is_stored => self.pair(&info).await,
-            Step::Join if self.config.follows => {
+            Step::Join if self.follows() => {
                 let options = options.lock().clone();
                 self.join(&status, options).await
             }
-            Step::Leave if self.config.follows => {
+            Step::Join if self.config.follows => {
+                self.membership = Membership::default();
+                self.opt_in_hint.call_once(|| info!(
+                    "the Docker Engine stays out of the swarm, as before the upgrade; to add it, set SKEP_ENGINE=unix://{}",
+                    self.config.socket.display()
+                ));
+                Ok(())
+            }
+            Step::Leave if self.follows() => {
                 self.engine.call(engine::post("/swarm/leave", &Value::Null), LEAVE_TIMEOUT).await?;
                 info!("the Docker Engine of this machine left the swarm too");
                 self.membership = Membership::default();
                 Ok(())
             }
-            Step::Wait if self.config.follows => Err(Problem::Pending { error: info.swarm.error }),
+            Step::Wait if self.follows() => Err(Problem::Pending { error: info.swarm.error }),
             step => {
                 self.membership = Membership::default();
-                match step == Step::Refuse && self.config.follows {
+                match step == Step::Refuse && self.follows() {
                     true => Err(Problem::OtherSwarm { socket: self.config.socket.clone() }),
                     false => Ok(()),
                 }
@@ -150,6 +168,13 @@ impl Follower {
             }
         }
         result
+    }
+
+    /// Whether the engine joins and leaves with the daemon. An upgrade turns on `--engine auto`, and that must not put
+    /// tasks on a dedicated manager.
+    fn follows(&self) -> bool {
+        let files = NodeFiles::new(&self.daemon.config().state_dir);
+        self.config.follows && (!self.config.is_auto || files.allows_auto_engine())
     }
 
     fn node(&self) -> Option<Arc<Node>> {

@@ -49,6 +49,8 @@ pub struct EngineConfig {
     pub socket: PathBuf,
     /// Whether the engine joins and leaves with the daemon. If not, it is paired only if it is in the swarm anyway.
     pub follows: bool,
+    /// Whether `--engine auto` found it.
+    pub is_auto: bool,
     /// The daemon's socket for Docker's API, which tasks get in place of the engine's.
     pub api_socket: Option<PathBuf>,
 }

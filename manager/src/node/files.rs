@@ -5,6 +5,7 @@
 //! <state>/lock            held while a daemon uses the folder
 //! <state>/state.json      the managers that the node knows
 //! <state>/port            the port that the manager last listened on (see port)
+//! <state>/auto-engine     there if an engine found by `--engine auto` may join (see local_engine)
 //! <state>/joining         there while a manager asks for admission and has no log yet
 //! <state>/certificates/   root, certificate, key (see skep-ca)
 //! <state>/restoring/      there while a swarm is restored from a backup (see restore)
@@ -35,6 +36,7 @@ const SWARMKIT_FILES: &[&str] =
     &["docker-state.json", "worker/tasks.db", "raft/wal-v3-encrypted", "raft/snap-v3-encrypted"];
 /// How the folders begin that hold a log which was put back from an older copy.
 const OLD_COPY: &str = "old-copy-";
+const AUTO_ENGINE: &str = "auto-engine";
 
 /// The state folder.
 #[derive(Clone)]
@@ -124,6 +126,17 @@ impl NodeFiles {
 
     fn port(&self) -> PathBuf {
         self.state.join("port")
+    }
+
+    /// Records that the node was created by a version that has `--engine auto`. The record outlives the node, because
+    /// the engine leaves the swarm after it.
+    pub fn allow_auto_engine(&self) -> Result<(), NodeError> {
+        self.create_marker(&self.state.join(AUTO_ENGINE))
+    }
+
+    /// Whether an engine that `--engine auto` found may join and leave with the node.
+    pub fn allows_auto_engine(&self) -> bool {
+        self.state.join(AUTO_ENGINE).exists()
     }
 
     /// Creates the folder, checks its format and locks it. Held as long as the daemon runs.
@@ -248,11 +261,14 @@ impl NodeFiles {
     /// has lost its log. Such a node must give up its raft id, and the group may need this very member to agree to
     /// that.
     pub fn begin_join(&self) -> Result<(), NodeError> {
-        let path = self.joining();
-        let written = File::create(&path)
+        self.create_marker(&self.joining())
+    }
+
+    fn create_marker(&self, path: &Path) -> Result<(), NodeError> {
+        let written = File::create(path)
             .and_then(|file| file.sync_all())
             .and_then(|()| File::open(&self.state)?.sync_all());
-        written.map_err(|error| failed(&path, format!("cannot be written: {error}")))
+        written.map_err(|error| failed(path, format!("cannot be written: {error}")))
     }
 
     /// Whether a manager asked for admission and never had a log.

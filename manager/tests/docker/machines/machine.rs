@@ -125,7 +125,7 @@ impl Machine {
         wait_for_output("active", || self.engine_docker(&state));
     }
 
-    fn skepd_log(&self) -> PathBuf {
+    pub fn skepd_log(&self) -> PathBuf {
         self.host().log_path().with_file_name("skepd.log")
     }
 }

@@ -9,7 +9,7 @@
  *
  * @typedef {Named & {state: string, message: string, held: boolean, availability: string, role: string,
  *   manager: Manager | null, address: string, engine: string, platform: string, cpu: number, memory: number,
- *   engine_labels: Record<string, string>, certificate_until: number}} SwarmNode
+ *   engine_labels: Record<string, string>, daemon?: string, certificate_until: number}} SwarmNode
  *
  * @typedef {{published: number, target: number, protocol: string, mode: string}} Port
  * @typedef {{state: string, message: string, started: number, completed: number}} Update

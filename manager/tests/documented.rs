@@ -61,7 +61,9 @@ fn every_option_of_the_daemon_is_documented() {
     let page = document("docs/operations.md");
     let command = Options::command();
     let mut missing = Vec::new();
-    for command in std::iter::once(&command).chain(command.get_subcommands()) {
+    for command in
+        std::iter::once(&command).chain(command.get_subcommands().filter(|own| !own.is_hide_set()))
+    {
         for option in command.get_arguments() {
             let name = option.get_long().map(|long| format!("--{long}"));
             let variable = option.get_env().map(|name| name.to_string_lossy().into_owned());

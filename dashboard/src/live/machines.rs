@@ -3,7 +3,10 @@
 use std::collections::HashMap;
 
 use skep_docker::machines::{machine_id, present};
-use skep_proto::{pairing::partner_id, swarmkit::Node};
+use skep_proto::{
+    pairing::{DAEMON_LABEL, label, partner_id},
+    swarmkit::Node,
+};
 
 use super::{
     rows,
@@ -54,10 +57,15 @@ fn update_partner(tables: &mut Tables, node: &Node) {
 
 fn update_row(tables: &mut Tables, node: Node) {
     let (id, partner) = (node.id.clone(), tables.paired.partner(&node));
+    let daemon = label(&node, DAEMON_LABEL).map(str::to_owned);
     match present(node, partner) {
-        Some(node) => {
-            tables.set(Kind::Node, &id, version(&node), Phase::default(), &rows::node(&node))
-        }
+        Some(node) => tables.set(
+            Kind::Node,
+            &id,
+            version(&node),
+            Phase::default(),
+            &rows::node(&node, daemon),
+        ),
         None => tables.remove(Kind::Node, &id),
     }
 }

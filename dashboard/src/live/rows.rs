@@ -75,7 +75,7 @@ fn head<'o>(annotations: Option<&'o Annotations>, meta: Option<&Meta>) -> Head<'
 }
 
 /// A node. Its certificate's end stands for when it was last renewed, too.
-pub fn node(node: &Node) -> impl Serialize + '_ {
+pub fn node(node: &Node, daemon: Option<String>) -> impl Serialize + '_ {
     #[derive(Serialize)]
     struct Row<'n> {
         #[serde(flatten)]
@@ -92,6 +92,9 @@ pub fn node(node: &Node) -> impl Serialize + '_ {
         memory: i64,
         engine_labels: Labels<'n>,
         certificate_until: i64,
+        /// The ID of its paired daemon, which events from before the pairing have.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        daemon: Option<String>,
     }
     let description = node.description.as_ref();
     let engine = description.and_then(|description| description.engine.as_ref());
@@ -104,6 +107,7 @@ pub fn node(node: &Node) -> impl Serialize + '_ {
     let desired = node.spec.as_ref().map_or(NodeRole::Worker, |spec| spec.desired_role());
     Row {
         head,
+        daemon,
         state: words::node_state(node),
         message: status.map_or("".into(), |status| brief(&status.message)),
         held: held_reason(node).is_some(),

@@ -12,10 +12,11 @@ import { RUNNING, bytes, cpus, time } from '../words.js';
 import { roleOf } from './nodes.js';
 import { TASK_COLUMNS, inOrder } from './tasks.js';
 
-/** @param {string} id */
-export function nodePage(id) {
-  const node = swarm.tables.node.get(id);
+/** @param {string} given The ID of the node, or of its paired daemon. */
+export function nodePage(given) {
+  const node = swarm.tables.node.get(given) ?? [...swarm.tables.node.values()].find(({ daemon }) => daemon === given);
   if (!node) return nothing('This node is not in the swarm (any more). ', h('a', { href: path('nodes') }, 'All nodes'));
+  const { id } = node;
   const used = reservedOn(id);
   const tasks = inOrder(tasksOnNode(id));
   const { level, text } = nodeHealth(node);

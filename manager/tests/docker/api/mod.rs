@@ -24,8 +24,6 @@ use crate::{services::spec::IMAGE, support::engines};
 const COMMANDS: &str = include_str!("commands.txt");
 const PAIRED_COMMANDS: &str = include_str!("paired.txt");
 const SKEPD: &str = env!("CARGO_BIN_EXE_skepd");
-/// `docker node ls` sorts by name: both managers come before their workers.
-const MANAGER: &str = "a-manager";
 /// Commands that run together at most: clients are slow to start.
 const TOGETHER_MAX: usize = 4;
 /// What the errors of a manager begin with.
@@ -33,40 +31,39 @@ pub const ERROR: &str = "Error response from daemon: ";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn docker_commands_print_what_they_do_with_a_stock_manager() {
-    let Some(engines) = engines(3).await else { return };
-    let [manager, worker, paired] = engines.hosts() else { panic!("three were asked for") };
-    let images =
-        [manager, worker, paired].map(|e| block_in_place(|| e.import_busybox(IMAGE)).unwrap());
-    let addrs = [manager, paired].map(|engine| engine.addr().to_string());
+    let Some(engines) = engines(4).await else { return };
+    // `docker node ls` sorts by name, so each manager comes before its worker.
+    let [manager, stock_worker, paired, our_worker] = engines.hosts() else {
+        panic!("four were asked for")
+    };
+    let options = SkepdOptions::new(SKEPD, paired.name())
+        .on(paired.network().clone())
+        .argument("--engine")
+        .argument(format!("unix://{}", paired.socket().display()));
+    let skepd = Skepd::start(options).await.unwrap();
     let clients = clients();
 
-    // A manager without tasks, and a worker. The commands join the engine, as they do with the stock worker.
-    let skepd =
-        Skepd::start(beside(paired, MANAGER).argument("--engine-worker=false")).await.unwrap();
-    let stock = Side::new(&manager.socket(), manager.name(), &addrs[0], worker, &images[1]);
-    let ours = Side::new(&socket(&skepd), MANAGER, &addrs[1], paired, &images[2]);
+    // A drained manager and a worker.
+    let stock = side(&manager.socket(), manager, stock_worker);
+    let ours = side(&socket(&skepd), paired, our_worker);
     compare(COMMANDS, &stock, &ours, &clients);
-    drop(skepd);
 
-    // One machine that is manager and runs the tasks. It reuses the engines, which are slow to start.
+    // A manager that runs the tasks. This is the same test because engines are slow to start.
     plugins::install(manager);
     plugins::install(paired);
-    let skepd = Skepd::start(beside(paired, paired.name())).await.unwrap();
-    let stock = Side::new(&manager.socket(), manager.name(), &addrs[0], manager, &images[0]);
-    let ours = Side::new(&socket(&skepd), paired.name(), &addrs[1], paired, &images[2]);
+    let stock = side(&manager.socket(), manager, manager);
+    let ours = side(&socket(&skepd), paired, paired);
     compare(PAIRED_COMMANDS, &stock, &ours, &clients);
 
-    let second =
-        Skepd::start(SkepdOptions::new(SKEPD, MANAGER).on(worker.network().clone())).await.unwrap();
+    let second = SkepdOptions::new(SKEPD, "second").on(our_worker.network().clone());
+    let second = Skepd::start(second).await.unwrap();
     no_quorum::local_commands_work(&skepd, second, &ours, &clients[0]).await;
 }
 
-/// A daemon on the machine of this engine.
-fn beside(engine: &DockerHost, hostname: &str) -> SkepdOptions {
-    SkepdOptions::new(SKEPD, hostname)
-        .on(engine.network().clone())
-        .argument("--engine")
-        .argument(format!("unix://{}", engine.socket().display()))
+/// The manager behind `socket`, whose tasks run on `worker`.
+fn side(socket: &Path, manager: &DockerHost, worker: &DockerHost) -> Side {
+    let image = block_in_place(|| worker.import_busybox(IMAGE)).unwrap();
+    Side::new(socket, manager.name(), &manager.addr().to_string(), worker, &image)
 }
 
 /// The socket of a daemon's Engine API.

@@ -43,7 +43,12 @@ async function main() {
 
   const service = await docker.createService({
     Name: 'web',
-    TaskTemplate: { ContainerSpec: { Image: 'nothing:1' }, Networks: [{ Target: 'back' }] },
+    TaskTemplate: {
+      ContainerSpec: { Image: 'nothing:1' },
+      Networks: [{ Target: 'back' }],
+      // No node matches. An engine that had a task would keep the network for a while after its removal.
+      Placement: { Constraints: ['node.labels.rack==none'] },
+    },
     Mode: { Replicated: { Replicas: 2 } },
   });
   // The service changes once more when it gets its address, with its first tasks.

@@ -15,7 +15,7 @@ const LIBRARY: &[&str] = &["docker==7.1.0", "paramiko==3.5.1", "pytest==8.3.5"];
 /// The newest version of the API that the engine has.
 const API_VERSION: &str = "1.41";
 /// The images of the tests.
-const IMAGES: [&str; 2] = ["busybox:latest", "alpine:3.10"];
+const IMAGES: [&str; 3] = ["busybox:latest", "alpine:3.10", "alpine:latest"];
 const FILES: [&str; 7] = [
     "api_config",
     "api_secret",

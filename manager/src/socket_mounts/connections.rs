@@ -174,7 +174,42 @@ fn clear_readiness() -> io::Result<()> {
 mod tests {
     use std::io::{Read as _, Write as _};
 
+    use axum::http::Uri;
+    use tokio::{net::UnixListener, sync::watch};
+
     use super::*;
+
+    #[tokio::test]
+    async fn regular_traffic_is_no_poll_while_an_exec_reads_input() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = Engine::new(&dir.path().join("engine.sock"));
+        let (count, inspections) = watch::channel(0);
+        let answer = move |uri: Uri| {
+            std::future::ready(match uri.path() {
+                "/containers/json" => r#"[{"Id":"c"}]"#,
+                "/containers/c/json" => r#"{"ExecIDs":["e"]}"#,
+                _ if *count.borrow() == 2 => r#"{"Running":false,"OpenStdin":true}"#,
+                _ => {
+                    count.send_modify(|count| *count += 1);
+                    r#"{"Running":true,"OpenStdin":true}"#
+                }
+            })
+        };
+        let listener = UnixListener::bind(engine.socket()).unwrap();
+        tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
+        let (mut client, mut server) = UnixStream::pair().unwrap();
+        let duplicate = client.try_clone().unwrap().into();
+        tokio::spawn(async move {
+            loop {
+                client.write_all(b"x").unwrap();
+                server.read_exact(&mut [0]).unwrap();
+                sleep(PAUSE_MIN + PAUSE_MIN / 4).await;
+            }
+        });
+        let closing = until_between_polls(&duplicate, &engine);
+        timeout(Duration::from_secs(60), closing).await.unwrap().unwrap();
+        assert_eq!(*inspections.borrow(), 2);
+    }
 
     #[tokio::test]
     async fn only_a_refusal_is_noticed_and_the_client_still_reads_it() {

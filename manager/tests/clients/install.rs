@@ -7,15 +7,12 @@ use std::{
 
 use skep_testkit::{
     command::{CommandError, run},
-    packages,
+    packages::{self, pip},
 };
 
 /// The folder with Python packages, for `PYTHONPATH`; `None` if they cannot be had and not all tests are required.
 pub fn python_packages(name: &str, packages: &[&str]) -> Option<PathBuf> {
-    installed(name, |dir| {
-        run(pip("install").arg("--target").arg(dir).args(packages))?;
-        Ok(())
-    })
+    packages::python_packages(&folder(), name, packages)
 }
 
 /// The folder with a Python package's source archive, unpacked as far as `part`.
@@ -38,12 +35,6 @@ pub fn node_package(package: &str) -> Option<PathBuf> {
     packages::node_packages(&folder(), package, &[package])
 }
 
-fn pip(command: &str) -> Command {
-    let mut pip = Command::new("python3");
-    pip.args(["-m", "pip", command, "--quiet", "--disable-pip-version-check"]);
-    pip
-}
-
 fn installed(
     name: &str,
     install: impl FnOnce(&Path) -> Result<(), CommandError>,
@@ -51,6 +42,6 @@ fn installed(
     packages::installed(&folder(), name, install)
 }
 
-fn folder() -> PathBuf {
+pub fn folder() -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients")
 }

@@ -3,6 +3,8 @@
 mod auto_engine;
 mod curl;
 mod machine;
+mod new_swarm;
 mod pairs;
-mod restarts;
+mod shop;
+mod shop_takeover;
 mod sockets;

@@ -7,7 +7,7 @@ use super::{
 
 const SLEEP: &[&str] = &["sleep", "600"];
 /// No container is in this group, so only root may open Skep's socket.
-const SKEPD: &[&str] = &["--docker-api-group=4711", "--listen=0.0.0.0:2378"];
+const SKEPD: &[&str] = &["--docker-api-group=4711"];
 
 fn run(machine: &Machine, name: &str, options: &[&str], command: &[&str]) {
     let mounts = curl::mounts();
@@ -62,7 +62,7 @@ async fn containers_keep_their_answers_through_takeover_restart_and_undo() {
     };
     eventually("the check to name obstacles", || names_obstacles(&["takeover", "check"]));
 
-    machine.skep(&["takeover", "run", "--yes", "--docker-socket", ENGINE_SOCKET]).unwrap();
+    machine.skep(&["takeover", "run", "--yes"]).unwrap();
     wait_for_output("503", || curl::status(machine, "user", "/nodes"));
     wait_for_polls(machine);
     run(machine, "late", &[&socket], SLEEP);
@@ -74,7 +74,7 @@ async fn containers_keep_their_answers_through_takeover_restart_and_undo() {
     machine.start_skepd(SKEPD);
     wait_for_swarm_answers(machine, &switched);
 
-    machine.skep(&["takeover", "undo", "--yes", "--docker-socket", ENGINE_SOCKET]).unwrap();
+    machine.skep(&["takeover", "undo", "--yes"]).unwrap();
     machine.stop_skepd();
     wait_for_swarm_answers(machine, &switched);
     wait_for_polls(machine);

@@ -21,10 +21,11 @@ impl Runner {
     /// What has to happen before the next stock manager is demoted; `None` if nothing.
     pub(super) async fn demotion_obstacle(&self) -> Result<Option<String>, Failure> {
         let connection = &self.session.connection;
-        let inventory = Inventory::gather(connection).await?;
         let request = connection.request(DiagnoseRequest::default());
         let diagnosis = connection.diagnosis().diagnose(request).await;
         let diagnosis = diagnosis.map_err(Failure::call("ask the Skep managers"))?.into_inner();
+        // Read after the reports: a daemon that pairs in between would look like one without an engine.
+        let inventory = Inventory::gather(connection).await?;
         let mut managers = diagnosis.managers.iter();
         let allows = self.wanted.allow_socket_loss;
         let of_daemon = managers.find_map(|manager| daemon_obstacle(&inventory, manager, allows));

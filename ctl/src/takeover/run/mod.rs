@@ -134,6 +134,10 @@ impl Runner {
             let view = self.look().await?;
             let step = next_step(&view, &log.record.goal);
             if let Step::Await(condition) = &step {
+                // The other machines join with this command too, so it must not wait for them.
+                if self.bounds.last == Some(Phase::Join) && self.is_held(&step, &view)? {
+                    return Ok(());
+                }
                 self.explain_wait(condition, &view).await?;
                 self.progress_timeout.wait(&describe::action(&step, &view), true)?;
                 sleep(POLL_INTERVAL).await;

@@ -49,7 +49,6 @@ use axum::{
     routing::get,
 };
 use http::{StatusCode, header::LOCATION};
-use tower::ServiceExt as _;
 
 pub use serve::{serve, serve_with};
 
@@ -109,10 +108,7 @@ impl Server {
             moved => Ok(moved),
         });
         let mut response = match moved {
-            Ok(None) => match stock_swarm::engine_for(&self.context, request.uri().path()).await {
-                Some(engine) => engine.pass(request).await.into_response(),
-                None => self.router.oneshot(request).await?,
-            },
+            Ok(None) => stock_swarm::route(&self.context, self.router, request).await,
             Ok(Some(to)) => (StatusCode::MOVED_PERMANENTLY, [(LOCATION, to)]).into_response(),
             Err(error) => error.into_response(),
         };

@@ -8,12 +8,15 @@
 use std::{
     collections::{HashMap, HashSet},
     fs, io,
+    mem::replace,
     os::{fd::OwnedFd, unix::net::UnixStream},
     path::{Path, PathBuf},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use rustix::{
     net::{RecvFlags, Shutdown, getpeername, recv, shutdown},
     process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open},
@@ -32,20 +35,39 @@ use super::{containers, process::Process};
 /// Watched connections of one container. Each takes three descriptors.
 const CONNECTIONS_MAX: usize = 64;
 /// Requests with shorter pauses between them belong to one poll.
-const PAUSE_MIN: Duration = Duration::from_millis(200);
+const PAUSE_MIN: Duration = Duration::from_millis(300);
+/// How long a takeover waits for a connection in use: three polls at Traefik's default interval of 15 s.
+const POLLING_TIMEOUT: Duration = Duration::from_secs(45);
 /// The duplicate keeps a connection open for up to this long after the container has closed it.
 const CLOSE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Enough for the head of a refusal and the start of its message.
 const PEEK_BYTES: usize = 1024;
 
+/// The time of the first request on each open connection of a container. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct Polling(Arc<Mutex<Vec<Weak<Instant>>>>);
+
+impl Polling {
+    /// Whether a connection is in use and may be closed soon. A demotion now could fail half of a poll.
+    pub fn is_draining(&self) -> bool {
+        self.0
+            .lock()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .any(|since| since.elapsed() < POLLING_TIMEOUT)
+    }
+}
+
 /// Returns when the connections that the container has to the engine now are closed. Safe to drop.
-pub async fn drain(engine: Engine, container: String) {
+pub async fn drain(engine: Engine, container: String, polling: Polling) {
     let (socket, id) = (engine.socket().to_owned(), container.clone());
     let found = spawn_blocking(move || find(&socket, &id)).await;
     match found.unwrap_or_else(|error| Err(error.into())) {
         Ok(found) => {
-            join_all(found.into_iter().map(|connection| connection.drain(&engine, &container)))
-                .await;
+            join_all(
+                found.into_iter().map(|connection| connection.drain(&engine, &container, &polling)),
+            )
+            .await;
         }
         Err(error) => {
             warn!(container, %error, "cannot list a container's connections; restart it if its swarm calls fail");
@@ -93,10 +115,10 @@ fn find(engine: &Path, container: &str) -> io::Result<Vec<Connection>> {
 }
 
 impl Connection {
-    async fn drain(self, engine: &Engine, container: &str) {
+    async fn drain(self, engine: &Engine, container: &str, polling: &Polling) {
         tokio::select! {
             Ok(()) = until_refused(&self.socket) => {}
-            Ok(()) = until_between_polls(&self.socket, engine) => {}
+            Ok(()) = until_between_polls(&self.socket, engine, polling) => {}
             () = self.until_closed() => return,
         }
         // The engine finishes its response and then closes its end, as after an idle timeout.
@@ -129,32 +151,39 @@ async fn until_refused(socket: &OwnedFd) -> io::Result<()> {
     Err(io::ErrorKind::BrokenPipe.into())
 }
 
-/// Waits for three polls at a regular interval, and then for half of that interval.
-async fn until_between_polls(socket: &OwnedFd, engine: &Engine) -> io::Result<()> {
+/// Waits for polls at a regular interval, and then for a pause between two of them.
+async fn until_between_polls(
+    socket: &OwnedFd,
+    engine: &Engine,
+    polling: &Polling,
+) -> io::Result<()> {
     let requests = pipe::Sender::from_owned_fd_unchecked(socket.try_clone()?)?;
     // The first event is the initial state.
     next_request(&requests).await?;
     next_request(&requests).await?;
-    let (mut last, mut last_pause) = (Instant::now(), Duration::ZERO);
-    let mut is_regular = false;
+    let since = Arc::new(Instant::now());
+    polling.0.lock().push(Arc::downgrade(&since));
+    let (mut start, mut last_interval) = (*since, Duration::ZERO);
     loop {
-        if !is_regular {
-            next_request(&requests).await?;
-        } else if let Ok(request) = timeout(last_pause / 2, next_request(&requests)).await {
-            request?;
-        } else {
-            tokio::select! {
-                request = next_request(&requests) => request?,
-                // Standard input can be regular too, and the engine does not say which connection carries it.
-                Ok(false) = containers::has_input_streams(engine) => return Ok(()),
+        until_quiet(&requests, PAUSE_MIN).await?;
+        next_request(&requests).await?;
+        let interval = replace(&mut start, Instant::now()).elapsed();
+        let is_regular = interval.abs_diff(replace(&mut last_interval, interval)) <= interval / 10;
+        // Standard input can be regular too, and the engine does not say which connection carries it.
+        if is_regular && matches!(containers::has_input_streams(engine).await, Ok(false)) {
+            let quiet = until_quiet(&requests, PAUSE_MIN.max(interval / 3));
+            if let Ok(result) = timeout(interval * 2, quiet).await {
+                return result;
             }
         }
-        let pause = std::mem::replace(&mut last, Instant::now()).elapsed();
-        if pause >= PAUSE_MIN {
-            is_regular = pause.abs_diff(last_pause) <= pause / 10;
-            last_pause = pause;
-        }
     }
+}
+
+async fn until_quiet(requests: &pipe::Sender, pause: Duration) -> io::Result<()> {
+    while let Ok(request) = timeout(pause, next_request(requests)).await {
+        request?;
+    }
+    Ok(())
 }
 
 /// A socket reports that it is writable each time its peer has read data.
@@ -203,10 +232,11 @@ mod tests {
             loop {
                 client.write_all(b"x").unwrap();
                 server.read_exact(&mut [0]).unwrap();
-                sleep(PAUSE_MIN + PAUSE_MIN / 4).await;
+                sleep(PAUSE_MIN + PAUSE_MIN / 2).await;
             }
         });
-        let closing = until_between_polls(&duplicate, &engine);
+        let polling = Polling::default();
+        let closing = until_between_polls(&duplicate, &engine, &polling);
         timeout(Duration::from_secs(60), closing).await.unwrap().unwrap();
         assert_eq!(*inspections.borrow(), 2);
     }

@@ -1,6 +1,11 @@
 //! The loop: a pass over the containers when one starts, the daemon changes or a report is requested, and periodically.
 
-use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::StreamExt as _;
 use parking_lot::Mutex;
@@ -16,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use super::{
-    connections,
+    connections::{self, Polling},
     containers::{self, EngineNode},
     reconcile::{Reconciliation, mounts_socket},
     side::SwarmApi,
@@ -72,7 +77,8 @@ impl SocketMounts {
     /// Stores the result of a pass, and logs new failures.
     fn publish(&self, request: u64, mounts: Vec<SocketMount>) {
         let mut known = self.0.mounts.lock();
-        for mount in mounts.iter().filter(|mount| !mount.is_current && !known.contains(mount)) {
+        let failed = mounts.iter().filter(|mount| !mount.is_current && !mount.obstacle.is_empty());
+        for mount in failed.filter(|mount| !known.contains(mount)) {
             let (container, reason) = (&mount.container_name, &mount.obstacle);
             warn!(container, reason, "cannot replace the Docker socket of a container");
         }
@@ -89,7 +95,7 @@ pub async fn run(sockets: Sockets, daemon: Daemon, shutdown: CancellationToken) 
         sockets,
         engine: engine.clone(),
         daemon: daemon.clone(),
-        watched: HashSet::new(),
+        watched: HashMap::new(),
         watchers: JoinSet::new(),
     };
     tokio::select! {
@@ -145,7 +151,7 @@ struct Passes {
     engine: Engine,
     daemon: Daemon,
     /// Container and process IDs whose connections to the engine have a watcher.
-    watched: HashSet<(String, u32)>,
+    watched: HashMap<(String, u32), Polling>,
     watchers: JoinSet<()>,
 }
 
@@ -186,13 +192,17 @@ impl Passes {
             let reconcile = move || {
                 Reconciliation { container: &shared, pid, sockets: &sockets, api, probe }.run()
             };
-            let mount = spawn_blocking(reconcile).await?;
+            let mut mount = spawn_blocking(reconcile).await?;
             // A container that has just exited is no obstacle.
             if !mount.obstacle.is_empty() && container.pid(&self.engine).await != Some(pid) {
                 continue;
             }
             if api == SwarmApi::Skep && mount.is_current {
-                switched.insert((container.id.clone(), pid));
+                let key = (container.id.clone(), pid);
+                // A takeover waits for this before it demotes the engine.
+                mount.is_current = !(engine_node.control_available
+                    && self.watched.get(&key).is_some_and(Polling::is_draining));
+                switched.insert(key);
             }
             mounts.push(mount);
         }
@@ -206,10 +216,18 @@ impl Passes {
             self.watchers.abort_all();
         }
         while self.watchers.try_join_next().is_some() {}
-        for (id, _) in switched.difference(&self.watched) {
-            self.watchers.spawn(connections::drain(self.engine.clone(), id.clone()));
+        self.watched.retain(|key, _| switched.contains(key));
+        for key in switched {
+            self.watched.entry(key).or_insert_with_key(|(id, _)| {
+                let polling = Polling::default();
+                self.watchers.spawn(connections::drain(
+                    self.engine.clone(),
+                    id.clone(),
+                    polling.clone(),
+                ));
+                polling
+            });
         }
-        self.watched = switched;
     }
 }
 

@@ -20,9 +20,10 @@ pub fn sockets(facts: &Facts<'_>) -> Vec<Finding> {
                 format!("containers on {machine} get no swarm answers from their Docker socket");
             found.extend(rule::finding(&what, ADVICE, &blocked));
         } else {
-            let what =
-                format!("the sockets of the containers on {machine} were not checked in time");
-            let advice = "Check that `docker info` answers there, and try again.";
+            let what = format!(
+                "the sockets of the containers on {machine} are still being checked or replaced"
+            );
+            let advice = "Try again in a minute, and check that `docker info` answers there.";
             found.push(Finding::new(rule::ID, Severity::Unchecked, what, advice));
         }
     }

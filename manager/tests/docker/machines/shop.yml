@@ -7,6 +7,7 @@ services:
       - --providers.swarm.exposedbydefault=false
       - --providers.swarm.refreshseconds=1
       - --entrypoints.web.address=:80
+      - --log.level=WARN
       - --global.checknewversion=false
     ports:
       - { target: 80, published: 80, mode: host }

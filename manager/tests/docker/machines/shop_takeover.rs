@@ -82,7 +82,11 @@ async fn take_over_and_undo(count: u8) {
     shop::wait_for_routes(&machines, 4);
     let after = containers(&machines);
     assert!(after.is_superset(&scaled), "{scaled:?} {after:?}");
-    assert_eq!(traffic.failures(), [""; 0]);
+    let log = |machine| {
+        let proxy = shop::wait_for_container(machine, "shop_proxy");
+        machine.engine_docker(&["logs", &proxy]).unwrap()
+    };
+    assert_eq!(traffic.failures(), [""; 0], "{}", machines.iter().map(log).collect::<String>());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -31,7 +31,8 @@ fn wait_for_polls(machine: &Machine) {
         polls if polls[before..].ends_with("200 200") => Ok(()),
         polls => Err(polls),
     });
-    println!("{}", polls());
+    let polls = polls();
+    assert!(!polls.contains("503"), "{polls}");
 }
 
 fn socket_mounts(mountinfo: &str) -> Vec<&str> {
@@ -62,7 +63,7 @@ async fn containers_keep_their_answers_through_takeover_restart_and_undo() {
     };
     eventually("the check to name obstacles", || names_obstacles(&["takeover", "check"]));
 
-    machine.skep(&["takeover", "run", "--yes"]).unwrap();
+    machine.skep(&["takeover", "run", "--yes", "--allow-socket-loss"]).unwrap();
     wait_for_output("503", || curl::status(machine, "user", "/nodes"));
     wait_for_polls(machine);
     run(machine, "late", &[&socket], SLEEP);

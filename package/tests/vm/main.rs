@@ -11,8 +11,9 @@ use skep_testkit::requirements::missing;
 use crate::guest::Guest;
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/vm");
+/// A slow engine repeats its request for a certificate, which leaves nodes without a name, also with a stock manager.
 const NODES: &str =
-    "docker node ls --format '{{.Hostname}}:{{.Status}}:{{.ManagerStatus}}' | xargs";
+    "docker node ls --format '{{.Hostname}}:{{.Status}}:{{.ManagerStatus}}' | grep -v ^: | xargs";
 const SOCKET_INODE: &str = "stat -c '%i %w' /run/skep/docker.sock";
 
 /// These tests only run on request, so they never skip.

@@ -84,7 +84,8 @@ fn new_swarm_with_late_engine(guest: &Guest) {
     guest.run(
         "skep swarm leave --force; echo SKEP_STATE_DIR=/srv/skep > /etc/default/skepd
          systemctl stop docker.socket docker skepd.socket; rm -f /run/docker.sock
-         systemctl start skepd; skep swarm init; systemctl start docker; skep docker-context enable",
+         systemctl start skepd; skep swarm init --dispatcher-heartbeat 60s
+         systemctl start docker; skep docker-context enable",
     );
     guest.wait_for(ACCESS, "docker 660");
     guest.run(

@@ -35,7 +35,15 @@ impl Restore for RestoreService {
     ) -> Result<Response<RestoreBackupResponse>, Status> {
         // Before anything is sent; the daemon checks again.
         if matches!(self.daemon.state(), State::Active(_)) {
-            return Err(DaemonError::AlreadyInSwarm.into());
+            return Err(match self.daemon.engine() {
+                None => DaemonError::AlreadyInSwarm.into(),
+                // Leaving would reset the engine, whose node is in the backup.
+                Some(_) => Status::failed_precondition(format!(
+                    "this node is already part of a swarm. To restore over it and keep its containers, stop skepd, move {} \
+                     away and start skepd again",
+                    self.daemon.config().state_dir.display()
+                )),
+            });
         }
         let mut parts = request.into_inner();
         let first = parts.message().await?.and_then(|first| first.options);

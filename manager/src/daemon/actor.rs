@@ -33,6 +33,11 @@ pub enum DaemonError {
         "this node is already part of a swarm. Use \"skep swarm leave\" to leave this swarm and join another one."
     )]
     AlreadyInSwarm,
+    /// The engine is part of a cluster, and the daemon was to create another one.
+    #[error(
+        "the Docker Engine of this machine is already part of a swarm. Use \"skep takeover run\" on a manager, or \"skep swarm join\" on a worker. For a separate swarm, start skepd with --engine none."
+    )]
+    EngineInSwarm,
     /// The daemon is not part of a cluster.
     #[error(
         "this node is not part of a swarm. Use \"skep swarm init\" or \"skep swarm join\" to make it part of one."
@@ -185,19 +190,24 @@ impl Daemon {
 
     /// Creates a cluster. Continues if the future is dropped.
     pub async fn init(&self, mut options: InitOptions) -> Result<Arc<Node>, DaemonError> {
-        self.prepare_engine(&mut options.availability, &options.data_path_addr, "");
+        if let (Some(engine), State::Inactive { .. }) = (self.engine(), self.state())
+            && engine.rules_out_init().await
+        {
+            return Err(DaemonError::EngineInSwarm);
+        }
+        self.prepare_engine(&mut options.availability, &options.data_path_addr, "")?;
         self.ask_with_engine(|reply| Request::Init(Box::new(options), reply)).await
     }
 
     /// Joins a cluster. Continues if the future is dropped.
     pub async fn join(&self, mut options: JoinOptions) -> Result<Arc<Node>, DaemonError> {
-        self.prepare_engine(&mut options.availability, &options.data_path_addr, &options.token);
+        self.prepare_engine(&mut options.availability, &options.data_path_addr, &options.token)?;
         self.ask_with_engine(|reply| Request::Join(Box::new(options), reply)).await
     }
 
     /// Restores a cluster from a backup. Continues if the future is dropped.
     pub async fn restore(&self, mut request: RestoreRequest) -> Result<Arc<Node>, DaemonError> {
-        self.prepare_engine(&mut request.availability, "", "");
+        self.prepare_engine(&mut request.availability, "", "")?;
         self.ask(|reply| Request::Restore(Box::new(request), reply)).await
     }
 
@@ -214,14 +224,17 @@ impl Daemon {
         availability: &mut Option<node_spec::Availability>,
         data_path_addr: &str,
         token: &str,
-    ) {
+    ) -> Result<(), DaemonError> {
         if let (Some(engine), State::Inactive { .. }) = (self.engine(), self.state()) {
-            engine.set_options(EngineJoinOptions {
+            let options = EngineJoinOptions {
                 availability: availability.take().unwrap_or_default(),
                 data_path_addr: data_path_addr.to_owned(),
                 token: token.trim().to_owned().into(),
-            });
+            };
+            options.check().map_err(DaemonError::InvalidArgument)?;
+            engine.set_options(options);
         }
+        Ok(())
     }
 
     async fn ask_with_engine<T>(
@@ -392,7 +405,8 @@ impl Actor {
 
     async fn init(&mut self, options: InitOptions) -> Result<Arc<Node>, DaemonError> {
         if options.force_new_cluster {
-            return self.force_new_cluster().await;
+            let config = self.of_only_manager(options.advertise, None)?;
+            return self.force_new_cluster(&config).await;
         }
         self.check_outside()?;
         options.cluster.check().map_err(DaemonError::InvalidArgument)?;
@@ -460,7 +474,7 @@ impl Actor {
         }
     }
 
-    async fn force_new_cluster(&mut self) -> Result<Arc<Node>, DaemonError> {
+    async fn force_new_cluster(&mut self, config: &Config) -> Result<Arc<Node>, DaemonError> {
         if matches!(&*self.state.borrow(), State::Locked) {
             return Err(DaemonError::Locked);
         }
@@ -472,7 +486,7 @@ impl Actor {
         let unlock_key = self.running.as_ref().and_then(|running| running.node.unlock_key());
         self.stop_node().await;
         let mode = StartMode::Resume { unlock_key, force_new_cluster: true };
-        match Node::start(&self.config, self.files.clone(), self.clock.clone(), mode).await {
+        match Node::start(config, self.files.clone(), self.clock.clone(), mode).await {
             Ok((node, task)) => {
                 let state = self.active(Arc::clone(&node), task);
                 self.state.send_replace(state);

@@ -28,6 +28,7 @@ impl From<DaemonError> for Status {
         let text = error.to_string();
         match error {
             DaemonError::AlreadyInSwarm
+            | DaemonError::EngineInSwarm
             | DaemonError::NotInSwarm
             | DaemonError::Locked
             | DaemonError::NotLocked

@@ -64,14 +64,18 @@ impl Follower {
     }
 
     pub async fn pass(&mut self, options: &Mutex<EngineJoinOptions>) -> Result<(), Problem> {
-        // With a manager's token, the engine of a daemon that is demoted later would join as a manager.
-        if self.node().is_some_and(|node| node.manager().is_some()) {
+        // The token is for one join as a worker. An engine that the operator takes out of the swarm later stays out.
+        let is_token_spent = |node: Arc<Node>| {
+            let is_current = node.identity().node_id.as_str() == self.membership.daemon_id;
+            node.manager().is_some() || (is_current && self.membership.is_paired)
+        };
+        if self.node().is_some_and(is_token_spent) {
             options.lock().token = Default::default();
         }
         if self.node().is_none() && self.membership.engine_id.is_none() {
             return Ok(());
         }
-        let info = match self.info().await {
+        let info = match engine_info(&self.engine).await {
             Err(_) if !self.follows() && self.membership.engine_id.is_none() => return Ok(()),
             info => info?,
         };
@@ -129,7 +133,7 @@ impl Follower {
             Membership { daemon_id, is_new: true, needs_activation, ..Membership::default() };
         let joined = join::join(&self.engine, &node, status, options).await;
         // After a timeout it continues to join.
-        let info = self.info().await?;
+        let info = engine_info(&self.engine).await?;
         self.membership.engine_id = Some(info.swarm.node_id.clone()).filter(|id| !id.is_empty());
         joined?;
         info!(node = info.swarm.node_id, "the Docker Engine of this machine joined the swarm");
@@ -183,12 +187,13 @@ impl Follower {
             _ => None,
         }
     }
+}
 
-    async fn info(&self) -> Result<EngineInfo, Problem> {
-        if unit::is_stopped(&self.config.socket).await {
-            return Err(Problem::Stopped);
-        }
-        let info = self.engine.ask(engine::get("/info")).await?;
-        Ok(serde_json::from_value(info).map_err(|error| self.engine.failed(&error.to_string()))?)
+/// Asks the engine about itself, unless it was stopped.
+pub async fn engine_info(engine: &Engine) -> Result<EngineInfo, Problem> {
+    if unit::is_stopped(engine.socket()).await {
+        return Err(Problem::Stopped);
     }
+    let info = engine.ask(engine::get("/info")).await?;
+    Ok(serde_json::from_value(info).map_err(|error| engine.failed(&error.to_string()))?)
 }

@@ -44,6 +44,22 @@ pub struct EngineJoinOptions {
 }
 
 impl EngineJoinOptions {
+    /// Refuses what the engine would refuse only after the daemon has entered the swarm.
+    pub fn check(&self) -> Result<(), String> {
+        let addr = &self.data_path_addr;
+        let is_interface =
+            || if_addrs::get_if_addrs().is_ok_and(|all| all.iter().any(|own| own.name == *addr));
+        if addr.is_empty()
+            || addr.parse().is_ok_and(|ip: IpAddr| !ip.is_unspecified())
+            || is_interface()
+        {
+            return Ok(());
+        }
+        Err(format!(
+            "data path address {addr:?}: name an IP address without a port, or an interface of this machine"
+        ))
+    }
+
     /// Replaces the availability active by pause. Returns whether it did.
     pub(super) fn pause_if_active(&mut self) -> bool {
         let is_active = self.availability == Availability::Active;

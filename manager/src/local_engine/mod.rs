@@ -18,6 +18,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use skep_docker::server::engine::Engine;
 use skep_proto::skep::GetStatusResponse;
 use tokio::{
     sync::watch,
@@ -147,6 +148,16 @@ impl LocalEngine {
                 }
             }
         }
+    }
+
+    /// Whether the engine was found automatically and is in a swarm. A second swarm beside it is then a mistake.
+    pub async fn rules_out_init(&self) -> bool {
+        let EngineConfig { socket, follows, is_auto, .. } = &self.config;
+        *follows
+            && *is_auto
+            && follower::engine_info(&Engine::new(socket))
+                .await
+                .is_ok_and(|info| !info.swarm.is_inactive())
     }
 
     /// Sets how the engine joins the next swarm.

@@ -11,7 +11,7 @@ use crate::node::NodeError;
 #[derive(Debug, thiserror::Error)]
 pub enum Problem {
     #[error(
-        "The Docker Engine is in another swarm. To add it to this one, make it leave that one: docker -H unix://{socket} swarm leave"
+        "The Docker Engine is in another swarm. To keep that one, see 'skep takeover --help'. To stop its tasks and add it to this one: docker -H unix://{socket} swarm leave"
     )]
     OtherSwarm { socket: PathBuf },
     #[error(

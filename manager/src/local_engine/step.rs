@@ -26,6 +26,13 @@ pub struct EngineSwarm {
     pub remote_managers: Option<Vec<RemoteManager>>,
 }
 
+impl EngineSwarm {
+    /// Whether the engine is in no swarm.
+    pub fn is_inactive(&self) -> bool {
+        matches!(self.local_node_state.as_str(), "" | "inactive")
+    }
+}
+
 /// A manager that the engine knows.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
@@ -52,7 +59,7 @@ pub enum Step {
 
 /// `member` is the node id that the engine had in the swarm of the daemon.
 pub fn next(daemon: &GetStatusResponse, engine: &EngineSwarm, member: Option<&str>) -> Step {
-    let is_out = matches!(engine.local_node_state.as_str(), "" | "inactive");
+    let is_out = engine.is_inactive();
     match daemon.state() {
         DaemonState::Active if is_out => Step::Join,
         DaemonState::Active if !engine.node_id.is_empty() && has_same_managers(daemon, engine) => {

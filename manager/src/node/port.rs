@@ -5,12 +5,13 @@
 use std::{io, net::SocketAddr};
 
 use skep_ca::SecurityConfig;
+use skep_proto::swarmkit::RaftMember;
 use tokio::net::UdpSocket;
 use tracing::{info, warn};
 
 use super::{NodeError, NodeFiles, remote::Remote};
 use crate::{
-    config::{Address, Config},
+    config::{Address, Config, host_and_port},
     options::MANAGER_PORT,
 };
 
@@ -96,19 +97,37 @@ impl PortBinder<'_> {
     }
 }
 
+/// The port of the former manager on this machine, where the nodes of a restored swarm look for it.
+pub async fn former_port(config: &Config, members: &[RaftMember]) -> Option<u16> {
+    let mut port = None;
+    for member in members.iter().filter_map(|member| host_and_port(&member.addr).ok()) {
+        let is_here = match &config.advertise {
+            Some(own) => own.host == member.host && own.port.is_none_or(|p| Some(p) == member.port),
+            None => is_local(&member).await,
+        };
+        if is_here && config.listen.is_none() {
+            // During a takeover, the lower port of a machine is its engine's.
+            port = port.max(listen_port_of(&member).await);
+        }
+    }
+    port
+}
+
+async fn is_local(addr: &Address) -> bool {
+    UdpSocket::bind((addr.host.as_str(), 0)).await.is_ok()
+}
+
 /// Infers the listen port from the advertised address, for state folders of versions that did not save it. The port of an
 /// address that is not on this machine may be translated by NAT, and then says nothing.
 async fn listen_port_of(advertised: &Address) -> Option<u16> {
     let port = advertised.port?;
-    let is_listen_port = matches!(port, MANAGER_PORT | FALLBACK_PORT)
-        || UdpSocket::bind((advertised.host.as_str(), 0)).await.is_ok();
+    let is_listen_port = matches!(port, MANAGER_PORT | FALLBACK_PORT) || is_local(advertised).await;
     is_listen_port.then_some(port)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::host_and_port;
 
     #[tokio::test]
     async fn a_port_behind_nat_is_not_taken_for_the_listen_port() {

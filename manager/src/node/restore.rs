@@ -88,6 +88,9 @@ pub async fn write_state(
             .map_err(|error| NodeError::Identity(error.to_string()))?;
         refuse_if_alive(&security, &facts, &members.members).await?;
     }
+    if let Some(port) = super::port::former_port(config, &members.members).await {
+        files.write_port(port)?;
+    }
     let kek = lock::wanted(&cluster);
     let unlock_key = kek.key.clone();
     let own = Member {

@@ -269,16 +269,19 @@ impl NodeStarter<'_> {
         info!(cluster = %identity.cluster_id, node = %identity.node_id,
             role = identity.role.organizational_unit(), "resuming as a node of the cluster");
         let (first, advertise) = if identity.role == Role::Manager {
-            let towards = known.first().map(|known| known.addr.clone());
-            let ip = self.advertise_ip(towards.as_deref()).await?;
             let own = known.iter().find(|known| known.node_id == identity.node_id.as_str());
-            let own = own.and_then(|own| host_and_port(&own.addr).ok());
+            let own = own
+                .filter(|own| is_specific(&own.addr))
+                .and_then(|own| host_and_port(&own.addr).ok());
+            // The only member of a new group has no leader that could fill in its host.
+            let towards = known.first().filter(|_| own.is_some() || !force_new_cluster);
+            let ip = self.advertise_ip(towards.map(|known| known.addr.as_str())).await?;
             let (remote, has_changed) =
                 self.port_binder(&security).for_restart(own.as_ref()).await?;
             let advertise = self.advertise(ip, remote.addr);
             let advertise = match own {
                 // Only an address with a specific host is announced to the group.
-                Some(own) if has_changed && !is_specific(&advertise) => {
+                Some(own) if (has_changed || force_new_cluster) && !is_specific(&advertise) => {
                     Address { port: None, ..own }.with_default_port(remote.addr.port())
                 }
                 _ => advertise,

@@ -16,6 +16,8 @@ use crate::connect::Connection;
 
 /// Where Docker Engines find each other.
 const GOSSIP_PORT: u16 = 7946;
+/// The default port of managers.
+const DEFAULT_PORT: u16 = 2377;
 /// The port that is proposed where skepd's is taken.
 const OTHER_PORT: u16 = 2378;
 /// How long an engine may take where nobody said otherwise.
@@ -137,6 +139,12 @@ fn swarm_port(state: &MachineState) -> Vec<Finding> {
     let is_manager = state.engine().is_some_and(|engine| engine.swarm.control_available);
     let holder = if is_manager { "this machine's Docker Engine" } else { "another program" };
     let what = format!("{holder} uses TCP port {port}, the listen port of skepd");
+    if is_manager && port == DEFAULT_PORT && !state.is_taken(OTHER_PORT) {
+        let advice = format!(
+            "Without --listen, skepd uses port {OTHER_PORT}. Open it in the firewall for all nodes."
+        );
+        return vec![Finding::new(ID, Severity::Warning, what, advice)];
+    }
     let advice = "Set another listen port for skepd, or run it on another machine.";
     let other = SocketAddr::new(state.listen.ip(), OTHER_PORT).to_string();
     vec![

@@ -384,6 +384,9 @@ impl Runner {
             file.update(|| record.clone(), |record| record.phase = Phase::Finish)?;
             let managers = view.managers(Kind::Skep).count();
             output.line(describe::quorum(managers))?;
+            if view.node(&view.own).is_some_and(|own| own.partner.is_some()) {
+                output.line("For 'docker service' and 'docker stack', run 'skep docker-context enable' on each manager.")?;
+            }
             return output.line(
                 "Done: all managers are Skep managers. To revert at any time, run 'skep takeover undo'.",
             );

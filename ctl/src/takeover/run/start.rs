@@ -259,6 +259,11 @@ impl Runner {
         {
             goal.back_to.extend(paired);
         }
+        if goal.back_to.is_empty() && record.is_some() {
+            let text =
+                "the former stock managers have left the swarm; set --to (see 'skep node ls')";
+            return Err(Failure::Usage(text.into()));
+        }
         if goal.back_to.is_empty() {
             return Err(Failure::Usage(
                 "no takeover record with the stock managers found; set --to (see 'skep node ls')"

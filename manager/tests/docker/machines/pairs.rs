@@ -157,3 +157,32 @@ async fn a_new_swarm_can_be_handed_to_its_engine() {
     assert_eq!(node.unwrap(), "true map[]");
     assert_eq!(runs(machine, &["proxy"]), before);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_keeps_its_address_and_containers_through_recovery_after_a_takeover() {
+    let Some(machines) = Machine::start_stock_swarm(1).await else { return };
+    let machine = &machines[0];
+    let refusal = |arguments: &[&str]| machine.skep(arguments).unwrap_err().to_string();
+    machine.start_skepd(&["--engine=auto"]);
+    assert!(refusal(&["swarm", "init"]).contains("skep takeover run"));
+    let typo = refusal(&["swarm", "join", "--token=x", "--data-path-addr=eth9", "127.0.0.1:1"]);
+    assert!(typo.contains("an interface of this machine"), "{typo}");
+    create_global(machine, "proxy", "node.role==manager");
+    let before = runs(machine, &["proxy"]);
+    machine.skep(&["takeover", "run", "--yes"]).unwrap();
+    let addr = format!("{}:2378", machine.host().addr());
+    let printed = machine.skep(&["swarm", "init", "--force-new-cluster"]).unwrap();
+    assert!(printed.contains(&addr), "{printed}");
+
+    let restore = ["backup", "restore", "/var/lib/swarm.backup"];
+    machine.skep(&["backup", "create", restore[2]]).unwrap();
+    assert!(refusal(&restore).contains("move /var/lib/skep away"));
+    machine.stop_skepd();
+    std::fs::remove_dir_all(machine.host().lib_dir().join("skep")).unwrap();
+    machine.start_skepd(&["--engine=auto"]);
+    machine.skep(&restore).unwrap();
+    let format = "{{.ManagerStatus.Addr}}";
+    wait_for_output(&addr, || machine.docker(&["node", "inspect", "--format", format, "self"]));
+    create_global(machine, "sentinel", "node.role==manager");
+    assert_eq!(runs(machine, &["proxy", "sentinel"])[0], before[0]);
+}

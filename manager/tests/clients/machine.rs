@@ -1,6 +1,6 @@
 //! A machine with a Docker Engine and a manager that is paired with it.
 
-use std::{path::PathBuf, process::Command, sync::Arc, time::Duration};
+use std::{path::PathBuf, process::Command, time::Duration};
 
 use skep_testkit::{
     command::{CommandError, run},
@@ -18,34 +18,23 @@ const LISTEN: &str = "--listen=0.0.0.0:2377";
 
 pub struct Machine {
     pub skepd: Skepd,
-    /// The place of its engine.
-    number: usize,
-    // Dropped after the managers, which run in their namespaces.
-    engines: Arc<DockerHosts>,
+    // Dropped after the manager, which runs in its namespace.
+    engines: DockerHosts,
 }
 
 impl Machine {
     /// Starts both; neither is in a swarm. `None` if this or one of the programs is missing, unless all tests are required.
     pub async fn start(programs: &[&str]) -> Option<Machine> {
-        Machine::start_several(1, programs).await?.pop()
-    }
-
-    /// Starts several on one network.
-    pub async fn start_several(count: u8, programs: &[&str]) -> Option<Vec<Machine>> {
         if docker_hosts::skipped() || skipped(missing("clients of Docker's API", programs)) {
             return None;
         }
-        let engines = Arc::new(block_in_place(|| DockerHosts::start(count)).unwrap());
-        let mut machines = Vec::new();
-        for (number, engine) in engines.hosts().iter().enumerate() {
-            let skepd = Skepd::start(paired(engine)).await.unwrap();
-            machines.push(Machine { skepd, number, engines: Arc::clone(&engines) });
-        }
-        Some(machines)
+        let engines = block_in_place(|| DockerHosts::start(1)).unwrap();
+        let skepd = Skepd::start(paired(&engines.hosts()[0])).await.unwrap();
+        Some(Machine { skepd, engines })
     }
 
     pub fn engine(&self) -> &DockerHost {
-        &self.engines.hosts()[self.number]
+        &self.engines.hosts()[0]
     }
 
     /// The socket of Docker's API that clients use.

@@ -2,7 +2,7 @@
 
 use tokio::task::block_in_place;
 
-use crate::machine::{ENGINE_LIMIT, Machine};
+use crate::machine::Machine;
 
 const NODES: &[&str] =
     &["node", "ls", "--format", "{{.Status}} {{.Availability}} {{.ManagerStatus}}"];
@@ -76,34 +76,4 @@ async fn the_engine_follows_its_manager() {
         machine.docker(&["run", "--rm", "--network", "new", &image, "echo", "hi"]).unwrap(),
         "hi"
     );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_engine_joins_where_its_daemon_joins() {
-    let Some(machines) = Machine::start_several(2, &[]).await else { return };
-    let [first, second] = machines.as_slice() else { panic!("two were asked for") };
-    first.init();
-    let token = first.docker(&["swarm", "join-token", "--quiet", "worker"]).unwrap();
-    let manager = format!("{}:2377", first.engine().addr());
-    second.docker(&["swarm", "join", "--token", &token, &manager]).unwrap();
-    let ready = |expected: usize| {
-        move |nodes: &str| {
-            nodes.lines().filter(|node| node.starts_with("Ready")).count() == expected
-        }
-    };
-    first.wait_for(NODES, ready(2)).await;
-
-    // A daemon that was promoted knows the join token, so its engine may be reset.
-    let node = second.docker(&["info", "--format", "{{.Swarm.NodeID}}"]).unwrap();
-    first.docker(&["node", "promote", &node]).unwrap();
-    second.wait_for(NODES, |nodes| nodes.contains("Reachable")).await;
-    block_in_place(|| second.engine().docker(&["swarm", "leave"])).unwrap();
-    let addr = ["info", "--format", "{{.Swarm.LocalNodeState}} {{.Swarm.NodeAddr}}"];
-    let expected = format!("active {}", second.engine().addr());
-    skep_testkit::wait::until("the engine to join again", ENGINE_LIMIT, async || {
-        let state = block_in_place(|| second.engine().docker(&addr)).map_err(|e| e.to_string())?;
-        if state.trim() == expected { Ok(()) } else { Err(state) }
-    })
-    .await
-    .unwrap();
 }

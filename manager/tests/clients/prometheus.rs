@@ -12,7 +12,7 @@ use tokio::task::block_in_place;
 
 use crate::machine::{ENGINE_LIMIT, Machine};
 
-/// Targets at one address are one without another label, and a manager has the address of its engine.
+/// Keeps targets apart that have the same address.
 const RELABEL: &str =
     "relabel_configs: [{ source_labels: [__meta_dockerswarm_node_id], target_label: node }]";
 /// Its port, in the network namespace of the engine.
@@ -52,8 +52,7 @@ async fn prometheus_finds_nodes_services_and_tasks() {
     let url = format!("http://{}:{PORT}/api/v1/targets", machine.engine().addr());
     let name = machine.engine().name();
     let expected = [
-        format!("nodes {name} manager drain"),
-        format!("nodes {name} worker active"),
+        format!("nodes {name} manager active"),
         "services app blue".to_owned(),
         format!("tasks app {name} running"),
     ];

@@ -87,6 +87,26 @@ async fn an_existing_worker_is_paired_promoted_demoted_and_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_engine_joins_with_its_daemon_and_again_after_a_reset() {
+    let Some(machines) = Machine::start(2).await else { return };
+    let (first, second) = (&machines[0], &machines[1]);
+    machines.iter().for_each(|machine| machine.start_skepd(&[]));
+    first.init();
+    second.join(first, "worker");
+    lists(first, &[(first, "manager"), (second, "worker")]);
+
+    // A daemon that was promoted knows the join token.
+    first.docker(&["node", "promote", second.host().name()]).unwrap();
+    lists(second, &[(first, "manager"), (second, "manager")]);
+    let old_id = engine_id(second);
+    second.engine_docker(&["swarm", "leave"]).unwrap();
+    second.wait_until_engine_joined();
+    assert_ne!(engine_id(second), old_id);
+    eventually("the old node to be removed", || first.docker(&["node", "rm", &old_id]));
+    lists(first, &[(first, "manager"), (second, "manager")]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_stock_leader_keeps_the_tasks_of_a_paired_manager() {
     let Some(machines) = Machine::start(2).await else { return };
     let (paired, stock) = (&machines[0], &machines[1]);

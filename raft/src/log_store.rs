@@ -140,7 +140,38 @@ pub struct Sizes {
     pub snapshot_bytes: u64,
 }
 
-/// Why a storage operation failed. Always final for the running node.
+/// The cause of an error that left the disk as it was.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct NothingWritten(String);
+
+impl StorageError {
+    pub(crate) fn nothing_written(action: &str, reason: String) -> StorageError {
+        StorageError::Io {
+            action: action.to_owned(),
+            source: io::Error::other(NothingWritten(reason)),
+        }
+    }
+
+    /// The same error, but not transient.
+    pub(crate) fn into_final(self) -> StorageError {
+        match self {
+            StorageError::Io { action, source } => StorageError::Io {
+                action,
+                source: io::Error::new(source.kind(), source.to_string()),
+            },
+            other => other,
+        }
+    }
+
+    /// Whether the operation changed nothing, and may be repeated.
+    pub fn is_transient(&self) -> bool {
+        let StorageError::Io { source, .. } = self else { return false };
+        source.get_ref().is_some_and(|cause| cause.is::<NothingWritten>())
+    }
+}
+
+/// Why a storage operation failed. Final for the running node, unless it [is transient](Self::is_transient).
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
     /// The operating system returned an error.

@@ -34,13 +34,16 @@ pub enum PeerState {
 pub struct PeerStatus {
     /// The peer.
     pub raft_id: RaftId,
-    /// Whether the last message to it was delivered, or one from it arrived recently.
+    /// On the leader: whether it answers and stores new entries. On other members: whether the last message to it was
+    /// delivered.
     pub reachable: bool,
     /// For how many ticks it has been reachable without interruption; 0 if it is not.
     pub reachable_ticks: u64,
-    /// How long the leader has heard nothing from it, in ticks that this member has made: time in which it was stopped or
-    /// did not lead does not count. Zero on other members.
+    /// How long the leader has heard nothing from it, or it has been stalled. Time in which the leader was stopped or did
+    /// not lead does not count. Zero on other members.
     pub silent_for: Duration,
+    /// Whether it answers the leader, but stores no new entries. It is not reachable then.
+    pub is_stalled: bool,
     /// Replication progress; on the leader only.
     pub progress: Option<PeerProgress>,
 }

@@ -5,7 +5,7 @@
 //! - Proposals are dropped, because only the leader proposes.
 //! - Vote requests are dropped if the sender is not a member, or is not reachable from this manager: it could win the
 //!   election and then reach no one.
-//! - A message for another member is logged and dropped.
+//! - A message for another member is dropped. Its sender gets no answer, and counts that member as unreachable.
 //!
 //! The sender of a dropped message gets `OK`.
 
@@ -127,11 +127,7 @@ fn classify(group: &GroupView, message: &raftpb::Message) -> Result<MessageActio
         return Err(removed::signal());
     }
     if message.to() != group.own.0 {
-        tracing::warn!(
-            from = %from,
-            to = %RaftId(message.to()),
-            "raft message for another member dropped: is there an old manager at this address?"
-        );
+        tracing::debug!(from = %from, to = %RaftId(message.to()), "raft message for another member dropped");
         return Ok(MessageAction::Drop);
     }
     Ok(match message.r#type() {

@@ -193,7 +193,7 @@ impl GrpcTransport {
                     reports.snapshot(peer.id, true);
                 }
                 Err(status) => {
-                    tracing::warn!(peer = %peer.id, addr, "snapshot not delivered: {status}");
+                    tracing::warn!(failing = "raft-snapshot", peer = %peer.id, addr, "snapshot not delivered: {status}");
                     if removed::is_signal(&status) {
                         reports.removed();
                     }

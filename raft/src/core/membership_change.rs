@@ -12,7 +12,7 @@ use super::{Answer, Core, Event, RequestId, view};
 use crate::{
     Joined, Member, MembershipError, MembershipRuleError, ProbeError, RaftId,
     conf_change::ConfChange,
-    membership::{check_join, check_removal},
+    membership::{check_join, check_removal, quorum},
 };
 
 /// Maximum queued changes; more than a group has members.
@@ -37,7 +37,11 @@ enum ChangeKind {
         /// A new member is a learner first.
         learns: bool,
     },
-    Remove(RaftId),
+    Remove {
+        raft_id: RaftId,
+        /// The commit index at the time of the request.
+        committed: u64,
+    },
     /// Give a learner its vote.
     Promote,
 }
@@ -79,12 +83,13 @@ impl Core {
 
     /// Requests that a member be removed.
     pub fn remove(&mut self, request: RequestId, raft_id: RaftId) {
-        self.change(Some(request), ChangeKind::Remove(raft_id));
+        let committed = self.raw.raft.raft_log.committed;
+        self.change(Some(request), ChangeKind::Remove { raft_id, committed });
     }
 
     /// Removes a member that nobody has asked to remove.
     pub(super) fn remove_unasked(&mut self, raft_id: RaftId) {
-        self.change(None, ChangeKind::Remove(raft_id));
+        self.change(None, ChangeKind::Remove { raft_id, committed: 0 });
     }
 
     fn change(&mut self, request: Option<RequestId>, kind: ChangeKind) {
@@ -140,12 +145,28 @@ impl Core {
                     self.changes.current = Some((change, Phase::Probing));
                 }
                 ChangeKind::Promote => {}
-                ChangeKind::Remove(raft_id) => match check_removal(&view::status(self), raft_id) {
-                    Ok(()) => self.propose_change(change, ConfChange::Remove(raft_id), raft_id),
-                    Err(error) => self.refuse(&change, error),
-                },
+                ChangeKind::Remove { raft_id, committed } => {
+                    match check_removal(&view::status(self), raft_id) {
+                        // They catch up, or turn out to be stalled.
+                        Ok(()) if !self.quorum_has(committed, raft_id) => {
+                            return self.changes.waiting.push_front(change);
+                        }
+                        Ok(()) => self.propose_change(change, ConfChange::Remove(raft_id), raft_id),
+                        Err(error) => self.refuse(&change, error),
+                    }
+                }
             }
         }
+    }
+
+    /// Whether a quorum of the voters other than `leaving` has stored the entry at `index`.
+    fn quorum_has(&self, index: u64, leaving: RaftId) -> bool {
+        let others = || self.membership.voters().filter(|member| member.raft_id != leaving);
+        let has_entry = |member: &&Member| {
+            let progress = self.raw.raft.prs().get(member.raft_id.0);
+            progress.is_some_and(|progress| progress.matched >= index)
+        };
+        others().filter(has_entry).count() >= quorum(others().count())
     }
 
     fn admit(&mut self, change: Change, node_id: String, addr: String, learns: bool) {
@@ -234,7 +255,7 @@ impl Core {
                 let members = self.membership.members().cloned().collect();
                 Answer::Join(Ok(Joined { raft_id, members }))
             }
-            ChangeKind::Remove(_) => Answer::Remove(Ok(())),
+            ChangeKind::Remove { .. } => Answer::Remove(Ok(())),
             ChangeKind::Promote => return,
         };
         self.answer(&change, answer);
@@ -280,7 +301,7 @@ impl Core {
     fn refuse(&mut self, change: &Change, error: MembershipError) {
         let answer = match change.kind {
             ChangeKind::Join { .. } => Answer::Join(Err(error)),
-            ChangeKind::Remove(_) => Answer::Remove(Err(error)),
+            ChangeKind::Remove { .. } => Answer::Remove(Err(error)),
             ChangeKind::Promote => return,
         };
         self.answer(change, answer);

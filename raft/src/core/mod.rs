@@ -199,8 +199,7 @@ impl Core {
             return;
         }
         self.ticks += 1;
-        let timing = self.config.timing;
-        self.peers.tick(self.is_leader().then_some(timing.election_ticks), timing.tick);
+        self.tick_peers();
         if self.may_campaign() || self.raw.raft.state == StateRole::Leader {
             self.raw.tick();
         }
@@ -244,9 +243,9 @@ impl Core {
         self.override_election_timeout();
     }
 
-    /// Reports that a message to a member was delivered.
+    /// Reports that a message to a member was delivered. A leader waits for the answer instead.
     pub fn report_reachable(&mut self, to: RaftId) {
-        if to != self.own && self.membership.get(to).is_some() {
+        if !self.is_leader() && to != self.own && self.membership.get(to).is_some() {
             self.peers.mark_reachable(to);
         }
     }
@@ -294,7 +293,9 @@ impl Core {
         if self.membership.is_removed(raft_id) {
             return None;
         }
-        self.membership.get(raft_id).or_else(|| self.initial_peers.get(raft_id))
+        let (known, told) = (self.membership.get(raft_id), self.initial_peers.get(raft_id));
+        // A membership without this member is older than what it was told.
+        if self.membership.get(self.own).is_some() { known.or(told) } else { told.or(known) }
     }
 
     /// A member with its newest address, which may be empty: a lagging member may not know the leader's address yet,

@@ -1,14 +1,23 @@
-//! Which peers are reachable, from received messages and the transport's reports.
+//! Which peers the group can count on.
+//!
+//! A leader judges by what a peer itself sends, and by its replication progress. A delivered message proves too little:
+//! another member may have the address now, or the peer's disk may hang. Other members only have the transport's reports.
 
 use std::{collections::BTreeMap, time::Duration};
 
+use super::{Core, writes::STALL_ELECTIONS};
 use crate::RaftId;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Peer {
-    reachable: bool,
+    answers: bool,
+    /// It lacks entries, and has stored none for too long.
+    is_stalled: bool,
     heard_tick: u64,
     since_tick: u64,
+    matched: u64,
+    /// When it last had the whole log, or stored more of it.
+    progress_tick: u64,
     /// See [`PeerStatus::silent_for`](crate::PeerStatus::silent_for).
     silent_for: Duration,
 }
@@ -21,21 +30,19 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// A message from or to the peer was delivered.
+    /// The peer has shown that it is alive.
     pub fn mark_reachable(&mut self, raft_id: RaftId) {
         let now = self.now;
-        let peer = self.peers.entry(raft_id).or_insert(Peer {
-            reachable: false,
-            heard_tick: now,
-            since_tick: now,
-            silent_for: Duration::ZERO,
-        });
-        if !peer.reachable {
+        let peer =
+            self.peers.entry(raft_id).or_insert(Peer { progress_tick: now, ..Peer::default() });
+        if !peer.answers {
             peer.since_tick = now;
         }
-        peer.reachable = true;
+        peer.answers = true;
         peer.heard_tick = now;
-        peer.silent_for = Duration::ZERO;
+        if !peer.is_stalled {
+            peer.silent_for = Duration::ZERO;
+        }
     }
 
     /// Gives all members one election timeout to respond to a new leader before they count as unreachable.
@@ -48,7 +55,7 @@ impl Peers {
     /// A message to the peer was lost.
     pub fn unreachable(&mut self, raft_id: RaftId) {
         if let Some(peer) = self.peers.get_mut(&raft_id) {
-            peer.reachable = false;
+            peer.answers = false;
         }
     }
 
@@ -57,30 +64,56 @@ impl Peers {
         self.peers.remove(&raft_id);
     }
 
-    /// Advances the time by a tick of this length. A leader hears from every member with each heartbeat, so a member that
-    /// is silent for `silence_max` ticks is unreachable. The others expect nothing.
-    pub fn tick(&mut self, silence_max: Option<u32>, length: Duration) {
-        self.now += 1;
-        for peer in self.peers.values_mut() {
-            let Some(silence_max) = silence_max else {
-                peer.silent_for = Duration::ZERO;
-                continue;
-            };
-            peer.silent_for += length;
-            if self.now - peer.heard_tick > u64::from(silence_max) {
-                peer.reachable = false;
-            }
+    /// The peer's log matches the leader's up to `matched`.
+    pub fn mark_progress(&mut self, raft_id: RaftId, matched: u64) {
+        if let Some(peer) = self.peers.get_mut(&raft_id).filter(|peer| peer.matched != matched) {
+            (peer.matched, peer.progress_tick, peer.is_stalled) = (matched, self.now, false);
         }
     }
 
-    /// How long a leader has heard nothing from the peer.
+    /// How long a leader could not count on the peer.
     pub fn silent_for(&self, raft_id: RaftId) -> Duration {
         self.peers.get(&raft_id).map_or(Duration::ZERO, |peer| peer.silent_for)
     }
 
+    /// Whether the peer answers, but stores no entries.
+    pub fn is_stalled(&self, raft_id: RaftId) -> bool {
+        self.peers.get(&raft_id).is_some_and(|peer| peer.answers && peer.is_stalled)
+    }
+
     /// Ticks for which the peer has been reachable without interruption.
     pub fn reachable_ticks(&self, raft_id: RaftId) -> Option<u64> {
-        let peer = self.peers.get(&raft_id).filter(|peer| peer.reachable)?;
+        let peer = self.peers.get(&raft_id).filter(|peer| peer.answers && !peer.is_stalled)?;
         Some(self.now - peer.since_tick)
+    }
+}
+
+impl Core {
+    /// A leader hears from every member with each heartbeat, so one that is silent for an election timeout is
+    /// unreachable. The others expect nothing.
+    pub(super) fn tick_peers(&mut self) {
+        self.peers.now += 1;
+        let (now, leads, timing) = (self.peers.now, self.is_leader(), self.config.timing);
+        let election = u64::from(timing.election_ticks);
+        let raft = &self.raw.raft;
+        for (raft_id, peer) in &mut self.peers.peers {
+            let Some(progress) = raft.prs().get(raft_id.0).filter(|_| leads) else {
+                (peer.silent_for, peer.progress_tick, peer.is_stalled) =
+                    (Duration::ZERO, now, false);
+                continue;
+            };
+            // Learners have their own time to catch up.
+            if progress.matched >= raft.raft_log.last_index()
+                || self.membership.is_learner(*raft_id)
+            {
+                peer.progress_tick = now;
+            }
+            peer.is_stalled = now - peer.progress_tick > STALL_ELECTIONS * election;
+            peer.answers &= now - peer.heard_tick <= election;
+            // A large snapshot takes long, and its receiver is not dead.
+            if !(peer.answers && progress.state == raft::ProgressState::Snapshot) {
+                peer.silent_for += timing.tick;
+            }
+        }
     }
 }

@@ -40,12 +40,16 @@ impl Core {
             return;
         }
         self.note_candidate_address(&message);
-        if self.locate(RaftId(message.from)).is_some() {
-            self.peers.mark_reachable(RaftId(message.from));
+        let from = RaftId(message.from);
+        if self.locate(from).is_some() {
+            self.peers.mark_reachable(from);
         }
         self.note_pre_vote(&message);
         if let Err(error) = self.raw.step(message) {
             tracing::debug!("raft did not take a message: {error}");
+        }
+        if let Some(progress) = self.raw.raft.prs().get(from.0) {
+            self.peers.mark_progress(from, progress.matched);
         }
         self.override_election_timeout();
     }

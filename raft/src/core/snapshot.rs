@@ -16,8 +16,10 @@ const KEPT_BYTES_MAX: u64 = 128 * 1024 * 1024;
 /// growth.
 const MIN_GROWTH_DIVISOR: u64 = 2;
 
-/// Entries to apply after a failed snapshot before the next attempt.
+/// A failed snapshot is tried again after so many entries …
 const RETRY_ENTRIES: u64 = 1_000;
+/// … or so many election timeouts.
+const RETRY_ELECTIONS: u64 = 10;
 
 /// Election timeouts after which a snapshot transfer without a report is retried. The transport reports much sooner;
 /// this covers lost reports, since raft itself would wait for ever. Long enough for a large snapshot over a slow
@@ -35,6 +37,7 @@ pub struct Snapshots {
     /// The index of the snapshot in progress.
     taking: Option<u64>,
     not_before: u64,
+    retry_tick: Option<u64>,
     /// A snapshot is needed regardless of what was applied since (the keys were rotated), and the log should be
     /// compacted up to it.
     forced: bool,
@@ -51,6 +54,7 @@ impl Snapshots {
             bytes,
             taking: None,
             not_before: 0,
+            retry_tick: None,
             forced: false,
             compact_all: false,
             sending: BTreeMap::new(),
@@ -84,7 +88,8 @@ impl Core {
             || state.bytes_since >= self.config.snapshot_bytes;
         let due = many && state.bytes_since >= state.bytes / MIN_GROWTH_DIVISOR
             || state.bytes_since >= self.config.log_bytes_max;
-        if !(state.forced || due && applied >= state.not_before) {
+        let retries = state.retry_tick.is_some_and(|tick| tick <= self.ticks);
+        if !(state.forced || retries || due && applied >= state.not_before) {
             return;
         }
         let Some(term) = self.raw.store().term_at(applied) else { return };
@@ -94,6 +99,7 @@ impl Core {
         let meta = SnapshotMeta { index: applied, term, voters };
         let state = &mut self.snapshots;
         state.taking = Some(applied);
+        state.retry_tick = None;
         state.compact_all = std::mem::take(&mut state.forced);
         state.bytes_since = 0;
         let membership = self.membership.clone();
@@ -120,6 +126,8 @@ impl Core {
     pub fn snapshot_failed(&mut self) {
         self.snapshots.taking = None;
         self.snapshots.not_before = self.raw.raft.raft_log.applied + RETRY_ENTRIES;
+        let delay = RETRY_ELECTIONS * u64::from(self.config.timing.election_ticks);
+        self.snapshots.retry_tick = Some(self.ticks + delay);
     }
 
     pub(super) fn tick_snapshots(&mut self) {

@@ -47,6 +47,7 @@ fn peer(core: &Core, raft_id: RaftId) -> PeerStatus {
         reachable: reachable_ticks.is_some(),
         reachable_ticks: reachable_ticks.unwrap_or_default(),
         silent_for: core.peers.silent_for(raft_id),
+        is_stalled: core.peers.is_stalled(raft_id),
         progress: progress.map(|progress| PeerProgress {
             matched: progress.matched,
             next: progress.next_idx,

@@ -13,8 +13,15 @@ use crate::{Batch, HardState};
 pub const WRITES_IN_FLIGHT_MAX: usize = 64;
 
 /// Election timeouts after which a leader with an unfinished write gives up leadership: its disk has stalled, and
-/// others can commit without it.
-const STALL_ELECTIONS: u64 = 3;
+/// others can commit without it. A follower that stores nothing for as long is stalled too.
+pub(super) const STALL_ELECTIONS: u64 = 3;
+
+/// Election timeouts without a write after which a member makes an empty one. Its answers wait for its writes, so a disk
+/// that hangs shows in an idle group too.
+const IDLE_ELECTIONS: u64 = 10;
+
+/// Answers to heartbeats are dropped while so many messages wait for one write.
+const WAITING_MESSAGES_MAX: usize = 1024;
 
 #[derive(Debug)]
 struct InFlightWrite {
@@ -32,6 +39,8 @@ struct InFlightWrite {
 pub struct Writes {
     in_flight: VecDeque<InFlightWrite>,
     last_number: u64,
+    /// When the last write ended.
+    busy_tick: u64,
     /// A hard state in which only the commit index changed. Written with the next write, at the next tick at the
     /// latest.
     deferred: Option<HardState>,
@@ -81,7 +90,11 @@ impl Core {
         match self.writes.in_flight.back_mut() {
             Some(last) => {
                 last.ready = last.ready.max(ready);
-                last.messages.extend(messages);
+                let has_room = last.messages.len() < WAITING_MESSAGES_MAX;
+                let is_needed = |message: &eraftpb::Message| {
+                    has_room || message.get_msg_type() != eraftpb::MessageType::MsgHeartbeatResponse
+                };
+                last.messages.extend(messages.into_iter().filter(is_needed));
             }
             None => {
                 self.raw.on_persist_ready(ready);
@@ -97,6 +110,7 @@ impl Core {
         if self.ended {
             return;
         }
+        self.writes.busy_tick = self.ticks;
         while self.writes.in_flight.front().is_some_and(|write| write.number <= number) {
             let Some(write) = self.writes.in_flight.pop_front() else { break };
             self.raw.on_persist_ready(write.ready);
@@ -113,24 +127,34 @@ impl Core {
     /// Writes only the commit index, so that it does not lag far behind on the disk of an idle member.
     pub(super) fn flush_commit(&mut self) {
         if let Some(hard_state) = self.writes.deferred.take() {
-            self.writes.last_number += 1;
-            let number = self.writes.last_number;
-            let batch = Batch { hard_state: Some(hard_state), ..Batch::default() };
-            self.writes.in_flight.push_back(InFlightWrite {
-                number,
-                // No Ready waits for this write; Readys are numbered from 1.
-                ready: 0,
-                messages: Vec::new(),
-                snapshot_index: None,
-                since_tick: self.ticks,
-            });
-            self.out.persist.push(super::Persist { number, batch });
+            self.write_without_ready(Batch { hard_state: Some(hard_state), ..Batch::default() });
         }
+    }
+
+    fn write_without_ready(&mut self, batch: Batch) {
+        self.writes.last_number += 1;
+        let number = self.writes.last_number;
+        self.writes.in_flight.push_back(InFlightWrite {
+            number,
+            // Readys are numbered from 1.
+            ready: 0,
+            messages: Vec::new(),
+            snapshot_index: None,
+            since_tick: self.ticks,
+        });
+        self.out.persist.push(super::Persist { number, batch });
     }
 
     pub(super) fn tick_writes(&mut self) {
         if self.writes.has_room() {
             self.flush_commit();
+        }
+        let idle_ticks = IDLE_ELECTIONS * u64::from(self.config.timing.election_ticks);
+        if self.writes.in_flight.is_empty()
+            && self.ticks - self.writes.busy_tick > idle_ticks
+            && self.membership.len() > 1
+        {
+            self.write_without_ready(Batch::default());
         }
         let limit = STALL_ELECTIONS * u64::from(self.config.timing.election_ticks);
         let stalled = |write: &InFlightWrite| self.ticks - write.since_tick > limit;

@@ -6,6 +6,7 @@
 use std::{
     collections::BTreeSet,
     sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
+    time::Duration,
 };
 
 use tokio::sync::{mpsc, oneshot};
@@ -21,6 +22,9 @@ const QUEUE_MAX: usize = WRITES_IN_FLIGHT_MAX + 128;
 
 /// Maximum entry bytes of a merged batch, so that one write does not delay others too long.
 const MERGED_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// Delay before a write is repeated that has changed nothing.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A task for the log store.
 pub enum LogTask {
@@ -106,7 +110,7 @@ pub fn run(mut store: impl LogStore, queue: Receiver<LogTask>, done: mpsc::Sende
                 LogTask::Append { number, batch } => {
                     let mut merged = Merged { number, batch };
                     next = merged.take_more(&queue);
-                    append(&mut store, merged)
+                    append_with_retries(&mut store, &merged, &done)
                 }
                 other => perform(&mut store, other),
             };
@@ -120,14 +124,31 @@ pub fn run(mut store: impl LogStore, queue: Receiver<LogTask>, done: mpsc::Sende
     }
 }
 
-fn append(store: &mut impl LogStore, merged: Merged) -> Result<LogEvent, StorageError> {
+/// Retries until the node stops. Its answers wait for the write, so the leader does not count on it meanwhile.
+fn append_with_retries(
+    store: &mut impl LogStore,
+    merged: &Merged,
+    done: &mpsc::Sender<LogEvent>,
+) -> Result<LogEvent, StorageError> {
+    loop {
+        match append(store, merged) {
+            Err(error) if error.is_transient() && !done.is_closed() => {
+                tracing::error!(failing = "raft-snapshot", "{error}; retrying");
+                std::thread::sleep(RETRY_DELAY);
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+fn append(store: &mut impl LogStore, merged: &Merged) -> Result<LogEvent, StorageError> {
     store.append(&merged.batch)?;
     Ok(LogEvent::Persisted { number: merged.number, sizes: store.sizes() })
 }
 
 fn perform(store: &mut impl LogStore, work: LogTask) -> Result<LogEvent, StorageError> {
     Ok(match work {
-        LogTask::Append { number, batch } => return append(store, Merged { number, batch }),
+        LogTask::Append { number, batch } => return append(store, &Merged { number, batch }),
         LogTask::SaveSnapshot(staged) => {
             let meta = staged.meta.clone();
             match store.save_snapshot(staged)? {
@@ -137,7 +158,10 @@ fn perform(store: &mut impl LogStore, work: LogTask) -> Result<LogEvent, Storage
         }
         LogTask::ReadSnapshot(envelope) => {
             let snapshot = store.read_snapshot().unwrap_or_else(|error| {
-                tracing::error!("the newest raft snapshot cannot be read: {error}");
+                tracing::error!(
+                    failing = "raft-snapshot",
+                    "the newest raft snapshot cannot be read: {error}"
+                );
                 None
             });
             LogEvent::SnapshotRead { envelope, snapshot }

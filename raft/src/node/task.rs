@@ -381,7 +381,10 @@ impl<S: StateMachine> Task<S> {
             Finished::Staged(Ok(staged)) => self.submit(LogTask::SaveSnapshot(staged)),
             Finished::Staged(Err(StageError::Storage(error))) => self.storage_failed(error),
             Finished::Staged(Err(StageError::Contents(error))) => {
-                tracing::error!("a raft snapshot could not be taken: {error:?}");
+                tracing::error!(
+                    failing = "raft-snapshot",
+                    "a raft snapshot could not be taken: {error:?}"
+                );
                 self.core.snapshot_failed();
             }
             Finished::Probed { request, outcome } => self.core.probed(request, outcome),

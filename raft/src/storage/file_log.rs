@@ -131,6 +131,7 @@ impl FileLog {
         let outcome = work(self);
         if let Err(error) = &outcome
             && !matches!(error, StorageError::Misuse(_))
+            && !error.is_transient()
         {
             self.failed = Some(error.to_string());
             self.open = None;
@@ -310,7 +311,10 @@ impl FileLog {
         check_batch(&state, batch)?;
         let mut unlisted = Vec::new();
         if let Some(snapshot) = &batch.snapshot {
-            let record = snapshot_file::write(&*self.disk, &self.sealer, snapshot)?;
+            let written = snapshot_file::write(&*self.disk, &self.sealer, snapshot);
+            // A member without a log is joining, and whoever waits for that needs the error.
+            let record = written
+                .map_err(|error| if state.last == 0 { error.into_final() } else { error })?;
             unlisted = std::mem::replace(&mut state.snapshots, vec![record]);
             unlisted.retain(|old| (old.index, old.term) != (record.index, record.term));
             state.compacted = record.index;

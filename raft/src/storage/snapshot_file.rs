@@ -50,7 +50,7 @@ pub fn write(
         StageError::Contents(error) => {
             let reason = std::error::Error::source(&error).map(ToString::to_string);
             let reason = reason.unwrap_or_else(|| error.to_string());
-            io_error("keep the leader's snapshot")(io::Error::other(reason))
+            StorageError::nothing_written("keep the leader's snapshot", reason)
         }
     })?;
     name(disk, &temp, &staged)

@@ -13,6 +13,7 @@ mod malformed;
 mod members;
 mod node;
 mod pipeline;
+mod progress;
 mod reads;
 mod restart;
 mod snapshots;

@@ -21,6 +21,7 @@ fn run_until_error(disk: &SimDisk, seed: u64, faults: Faults) -> (Model, Model, 
             Ok(true) => model = next,
             // A snapshot that does not fit is not there, and that is all.
             Ok(false) => {}
+            Err(error) if error.is_transient() => {}
             Err(error) => {
                 disk.set_faults(Faults::default());
                 let again = run(&mut log, &Call::Append(batch(Some((9, 0)), vec![])));

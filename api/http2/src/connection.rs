@@ -19,6 +19,9 @@ use crate::{
 /// The window of the connection. It is opened again as data arrives, whether or not a handler reads it: the windows of the
 /// streams bound the memory, and a stream that nobody reads cannot hold up a heartbeat.
 const WINDOW_BYTES: u32 = 1024 * 1024;
+/// How many more streams may be reset than calls end. A reset frees a place at once, so without a bound a peer could start
+/// calls faster than they are served (CVE-2023-44487).
+const RESETS_MAX: u32 = 1024;
 /// The answer to this ping shows that the peer knows of the shutdown.
 const SHUTDOWN_PING: [u8; 8] = *b"shutdown";
 
@@ -64,6 +67,8 @@ pub struct Connection<H> {
     stream_window: u32,
     /// The part of the connection's window that the peer has used.
     window_used: u32,
+    /// Streams that were reset, less the calls that have ended since.
+    resets: u32,
     shutdown: Shutdown,
 }
 
@@ -88,6 +93,7 @@ impl<H: FnMut(Request<Body>) -> ResponseFuture> Connection<H> {
             last_stream: 0,
             stream_window: DEFAULT_WINDOW,
             window_used: 0,
+            resets: 0,
             shutdown: Shutdown::NotBegun,
         }
     }
@@ -122,7 +128,9 @@ impl<H: FnMut(Request<Body>) -> ResponseFuture> Connection<H> {
             }
         }
         self.calls.rotate_left(first_next_time);
+        let open = self.calls.len();
         self.calls.retain(|call| !call.has_ended());
+        self.resets = self.resets.saturating_sub((open - self.calls.len()) as u32);
     }
 
     /// Asks the peer to start no more calls.
@@ -185,6 +193,7 @@ impl<H: FnMut(Request<Body>) -> ResponseFuture> Connection<H> {
             Frame::Reset { stream } => {
                 if let Some(index) = self.find(stream)? {
                     self.calls.remove(index).cancel();
+                    self.count_reset()?;
                 }
             }
             Frame::Settings { stream_window } => self.settings(stream_window)?,
@@ -249,6 +258,7 @@ impl<H: FnMut(Request<Body>) -> ResponseFuture> Connection<H> {
             self.last_stream = stream;
             if let Err(code) = self.start(stream, head) {
                 self.output.reset(stream, code);
+                self.count_reset()?;
             }
         } else if !ends_stream {
             return self.with_call(stream, |_| Err(Code::Protocol));
@@ -283,6 +293,15 @@ impl<H: FnMut(Request<Body>) -> ResponseFuture> Connection<H> {
         {
             self.calls.remove(index);
             self.output.reset(stream, code);
+            self.count_reset()?;
+        }
+        Ok(())
+    }
+
+    fn count_reset(&mut self) -> Result<(), ProtocolError> {
+        self.resets += 1;
+        if self.resets > RESETS_MAX {
+            return Err(Code::EnhanceYourCalm.because("too many streams were reset"));
         }
         Ok(())
     }

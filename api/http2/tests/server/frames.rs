@@ -182,6 +182,18 @@ async fn a_response_that_fails_is_reset() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_peer_that_keeps_resetting_streams_is_sent_away() {
+    let by_peer = |stream| frame(RESET, 0, stream, &[0; 4]);
+    let by_server = |stream| window(stream, u32::MAX >> 1);
+    for reset in [&by_peer as &dyn Fn(u32) -> Vec<u8>, &by_server] {
+        let streams = (0..2_000).map(|number| 2 * number + 1);
+        let calls =
+            streams.flat_map(|stream| [open(stream, "/"), reset(stream)].concat()).collect();
+        assert_eq!(answers(&[greeting(), calls]).await.last().unwrap(), "go away 11");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn calls_beyond_the_limit_are_refused() {
     let calls = (0..=LIMITS.streams).flat_map(|number| open(2 * number + 1, "/")).collect();
     let refused = format!("{}: reset 7", 2 * LIMITS.streams + 1);

@@ -46,6 +46,8 @@ const TABLE: &[(&str, Exposure, Exposure)] = &[
     ("skep.v1.Diagnosis", Here, Here),
     ("skep.v1.Diagnosis/Diagnose", Absent, Here),
     ("skep.v1.RaftAdmin", Absent, Here),
+    // Followers ask the leader for what only that knows.
+    ("skep.v1.RaftAdmin/GetRaftStatus", Here, Here),
     // Forwarded to this manager from another one's control socket.
     ("skep.v1.RaftAdmin/TransferLeadership", Here, Leader),
     ("skep.v1.RaftStream", Here, Absent),
@@ -70,6 +72,7 @@ const REPEATABLE: &[&str] = &[
     "/docker.swarmkit.v1.Dispatcher/UpdateTaskStatus",
     "/docker.swarmkit.v1.Dispatcher/UpdateVolumeStatus",
     "/docker.swarmkit.v1.RaftMembership/Join",
+    "/skep.v1.Moves/CancelRebalance",
     "/skep.v1.Moves/ListMoves",
     "/skep.v1.Networks/Check",
     "/skep.v1.Networks/Shortages",

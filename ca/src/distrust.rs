@@ -55,6 +55,11 @@ impl Distrust {
     }
 }
 
+/// Whether a handshake failed because one side does not know the other's root.
+pub fn is_about_root(error: &io::Error) -> bool {
+    error.get_ref().and_then(|inner| inner.downcast_ref()).and_then(Distrust::of_tls).is_some()
+}
+
 /// Puts the text in place of that of the TLS library.
 pub(crate) fn explain(error: io::Error) -> io::Error {
     let tls = error.get_ref().and_then(|inner| inner.downcast_ref());

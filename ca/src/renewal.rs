@@ -129,7 +129,7 @@ pub async fn run(
                     served = request.forced;
                 }
                 backoff.failed();
-                tracing::warn!(error = %chain(&error), "node certificate not renewed; will try again");
+                tracing::warn!(failing = "certificate-renewal", error = %chain(&error), "node certificate not renewed; will try again");
             }
         }
     }

@@ -16,6 +16,8 @@ use crate::{
 pub const DRAIN_LABEL: &str = "skep.drain";
 /// Label of a task that is to be replaced on another node: a [`TaskMove`].
 pub const MOVE_LABEL: &str = "skep.move";
+/// Label of a task whose move to rebalance was cancelled. The orchestrator removes it together with [`MOVE_LABEL`].
+pub const MOVE_CANCELLED_LABEL: &str = "skep.move-cancelled";
 /// Label of a task that replaces one with [`MOVE_LABEL`]: a [`TaskMove`].
 pub const MOVED_LABEL: &str = "skep.moved";
 /// Label of a service: how many of its tasks may be away at a time because they move, as a number or a share.

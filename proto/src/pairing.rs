@@ -15,6 +15,8 @@ pub const ENGINE_LABEL: &str = "skep.pair.engine";
 pub const DAEMON_LABEL: &str = "skep.pair.daemon";
 /// On the engine's node: the path of the daemon's socket for Docker's API.
 pub const SOCKET_LABEL: &str = "skep.pair.socket";
+/// On the node of an engine that its daemon made join: as a manager, it would listen on another port than the daemon.
+pub const OWN_PORT_LABEL: &str = "skep.pair.own-port";
 /// On the engine's node: `manager` while the daemon has that role.
 pub const ROLE_LABEL: &str = "skep.pair.role";
 /// `manager` on every manager, while role constraints are stored as label constraints.
@@ -90,6 +92,17 @@ pub fn placement_role(node: &Node) -> NodeRole {
     } else {
         node.role()
     }
+}
+
+/// Why a paired engine cannot become a manager while its daemon is one at `daemon_addr`. By default it would listen on
+/// port 2377, and if the daemon has that port, the engine stays down until it is reset.
+pub fn port_conflict(engine: &Node, daemon_addr: &str) -> Option<String> {
+    (label(engine, OWN_PORT_LABEL).is_none() && daemon_addr.ends_with(":2377")).then(|| format!(
+        "the Docker Engine of node {} cannot become a manager while skepd on its machine uses port 2377; restart that \
+         skepd with --listen :2378, and again when all nodes are ready. If the engine knows no other manager, stop Docker \
+         during the second restart",
+        engine.id
+    ))
 }
 
 /// Whether this is the default path of an engine's socket.

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use http::Response;
-use http_body_util::BodyExt as _;
+use skep_proto::expiring_body::ExpiringBody;
 use tokio_util::sync::DropGuard;
 use tonic::body::Body;
 
@@ -12,41 +11,30 @@ use tonic::body::Body;
 #[derive(Clone)]
 pub struct UntilSent(pub Arc<DropGuard>);
 
-/// A server takes a message whole, long before its caller has read it.
-struct GuardedData {
-    data: Bytes,
-    _guard: UntilSent,
-}
-
-impl AsRef<[u8]> for GuardedData {
-    fn as_ref(&self) -> &[u8] {
-        &self.data
-    }
-}
-
-/// Moves the [`UntilSent`] of a response into its data.
+/// Moves the [`UntilSent`] of a response into its body, which is dropped if the caller does not read it.
 pub(super) fn attach(mut response: Response<Body>) -> Response<Body> {
     let Some(guard) = response.extensions_mut().remove::<UntilSent>() else { return response };
-    let guarded = move |data| Bytes::from_owner(GuardedData { data, _guard: guard.clone() });
-    response.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&guarded))))
+    response.map(|body| Body::new(ExpiringBody::new(body, guard)))
 }
 
 #[cfg(test)]
 mod tests {
-    use http_body_util::Full;
+    use bytes::Bytes;
+    use http_body_util::{BodyExt as _, Full};
     use tokio_util::sync::CancellationToken;
 
     use super::*;
 
     #[tokio::test]
-    async fn the_guard_lasts_as_long_as_the_data() {
+    async fn the_guard_lasts_as_long_as_the_body() {
         let sent = CancellationToken::new();
         let mut response = Response::new(Body::new(Full::new(Bytes::from("list"))));
         response.extensions_mut().insert(UntilSent(sent.clone().drop_guard().into()));
-        let frame = attach(response).into_body().frame().await.unwrap().unwrap();
+        let mut body = attach(response).into_body();
+        let frame = body.frame().await.unwrap().unwrap();
         assert_eq!(frame.data_ref().unwrap(), "list");
         assert!(!sent.is_cancelled());
-        drop(frame);
+        drop(body);
         assert!(sent.is_cancelled());
     }
 }

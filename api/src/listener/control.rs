@@ -94,7 +94,10 @@ impl ControlSocket {
                 Ok((stream, _)) => stream,
                 Err(error) => {
                     self.stats.accept_errors.fetch_add(1, Relaxed);
-                    tracing::warn!("cannot accept a connection on the control socket: {error}");
+                    tracing::warn!(
+                        failing = "listener",
+                        "cannot accept a connection on the control socket: {error}"
+                    );
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                     continue;
                 }

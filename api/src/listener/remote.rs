@@ -116,7 +116,7 @@ impl RemoteListener {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     self.stats.accept_errors.fetch_add(1, Relaxed);
-                    tracing::warn!("cannot accept a connection: {error}");
+                    tracing::warn!(failing = "listener", "cannot accept a connection: {error}");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                     continue;
                 }
@@ -262,6 +262,9 @@ impl ConnectionLimits {
             Ok(Ok(done)) => Some(done),
             Ok(Err(error)) => {
                 self.stats.handshakes_failed.fetch_add(1, Relaxed);
+                if skep_ca::distrust::is_about_root(&error) {
+                    tracing::warn!(failing = "node-distrusts-root", subject = %from.ip(), "a node and this manager have different root certificates");
+                }
                 tracing::debug!(%from, "TLS handshake failed: {error}");
                 None
             }

@@ -2,11 +2,13 @@
 
 use std::{cell::Cell, sync::Arc};
 
-use axum::response::{IntoResponse as _, Response};
-use bytes::Bytes;
-use http::{Extensions, StatusCode};
-use http_body_util::BodyExt as _;
+use axum::{
+    body::Body,
+    response::{IntoResponse as _, Response},
+};
+use http::StatusCode;
 use serde::{Serialize, Serializer};
+use skep_proto::expiring_body::ExpiringBody;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     task::spawn_blocking,
@@ -47,29 +49,15 @@ pub async fn answer<T: Send + 'static>(
     write: impl FnOnce(&[T]) -> Response + Send + 'static,
 ) -> Result<Response, ApiError> {
     let (_, objects, turn) = found.into_parts();
-    if objects.len() <= SHORT_LIST_MAX {
-        return Ok(write(&objects));
+    let is_short = objects.len() <= SHORT_LIST_MAX;
+    // A manager in this process counts the list until its extensions are dropped.
+    let write = move || write(&objects).map(|body| Body::new(ExpiringBody::new(body, turn)));
+    if is_short {
+        return Ok(write());
     }
-    let guarded = move |text| Bytes::from_owner(Unsent { text, _turn: turn.clone() });
-    let writing = spawn_blocking(move || {
-        let response = write(&objects);
-        response.map(|body| body.map_frame(move |frame| frame.map_data(&guarded))).into_response()
-    });
-    writing.await.map_err(|error| {
+    spawn_blocking(write).await.map_err(|error| {
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot write the list: {error}"))
     })
-}
-
-/// A manager makes only a few long lists at a time. One in this process counts a list until its extensions are dropped.
-struct Unsent {
-    text: Bytes,
-    _turn: Extensions,
-}
-
-impl AsRef<[u8]> for Unsent {
-    fn as_ref(&self) -> &[u8] {
-        &self.text
-    }
 }
 
 /// A list as JSON. Each value is made when it is written, because thousands of them would take more memory than their
@@ -86,6 +74,8 @@ pub fn json<T: Serialize>(values: impl Iterator<Item = T>) -> Response {
 
 #[cfg(test)]
 mod tests {
+    use http_body_util::BodyExt as _;
+
     use super::*;
 
     #[tokio::test(start_paused = true)]
@@ -99,15 +89,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_long_list_counts_for_the_manager_until_its_text_is_dropped() {
+    async fn a_long_list_counts_for_the_manager_until_its_body_is_dropped() {
         let (numbers, turn) = (Vec::from_iter(0..=SHORT_LIST_MAX), Arc::new(()));
         let mut found = tonic::Response::new(numbers.clone());
         found.extensions_mut().insert(turn.clone());
         let response = answer(found, |numbers| json(numbers.iter())).await.unwrap();
-        let text = response.into_body().frame().await.unwrap().unwrap().into_data().unwrap();
+        let mut body = response.into_body();
+        let text = body.frame().await.unwrap().unwrap().into_data().unwrap();
         assert_eq!(serde_json::from_slice::<Vec<usize>>(&text).unwrap(), numbers);
         assert_eq!(Arc::strong_count(&turn), 2);
-        drop(text);
+        drop(body);
         assert_eq!(Arc::strong_count(&turn), 1);
     }
 }

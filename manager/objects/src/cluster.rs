@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use skep_proto::{
     dead_managers::DEAD_AFTER_LABEL,
+    prost_types::Timestamp,
     swarmkit::{Cluster, ClusterSpec, EncryptionKey},
 };
 use skep_store::Tables;
@@ -12,6 +13,9 @@ use skep_store::Tables;
 pub const NAME: &str = "default";
 /// Subsystem of the managers' unlock key.
 pub const UNLOCK_KEY_SUBSYSTEM: &str = "swarm-manager";
+/// The expiry of a blacklist entry that stays for ever: the end of the year 9999. An entry must have one. Otherwise it is
+/// encoded without a value, and a stock manager that reads it panics.
+pub const NEVER: Timestamp = Timestamp { seconds: 253_402_300_799, nanos: 0 };
 
 /// Address pool of a cluster that names none.
 pub const DEFAULT_ADDRESS_POOL: &str = "10.0.0.0/8";

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use skep_proto::{
+    local_data::{DISPOSABLE, LOCAL_DATA_LABEL},
     lost_nodes::{LOST_AFTER_LABEL, NodeShare},
     moves::{MAX_UNAVAILABLE_LABEL, REBALANCE_LABEL, REBALANCE_ON_RETURN},
     swarmkit::{
@@ -80,6 +81,13 @@ pub fn rebalances_on_return(spec: &ServiceSpec) -> Result<bool, String> {
         Some(REBALANCE_ON_RETURN) => Ok(true),
         Some(_) => Err(format!("write {REBALANCE_ON_RETURN}")),
     }
+}
+
+/// What is wrong with the service's [`LOCAL_DATA_LABEL`], if anything is.
+pub fn local_data_error(spec: &ServiceSpec) -> Option<String> {
+    label(spec, LOCAL_DATA_LABEL)
+        .filter(|value| *value != DISPOSABLE)
+        .map(|_| format!("write {DISPOSABLE}"))
 }
 
 fn label<'s>(spec: &'s ServiceSpec, name: &str) -> Option<&'s str> {

@@ -2,8 +2,10 @@
 
 use skep_proto::{
     ids::TaskId,
-    swarmkit::{Task, TaskState, TaskStatus, task_spec::Runtime},
+    lost_nodes::held_reason,
+    swarmkit::{Node, Task, TaskState, TaskStatus, node_status::State, task_spec::Runtime},
 };
+use skep_store::Tables;
 
 /// Status message of a new task, as in SwarmKit.
 pub const CREATED: &str = "created";
@@ -59,6 +61,14 @@ pub fn is_alive(task: &Task) -> bool {
 /// Whether a worker has the task and has not reported its end.
 pub fn is_on_worker(task: &Task) -> bool {
     (TaskState::Assigned as i32..=TaskState::Running as i32).contains(&state(task))
+}
+
+/// Whether the task's node is down or silent, so that the task's last report says nothing.
+pub fn is_on_lost_node(tables: &Tables, task: &Task) -> bool {
+    tables.get_text::<Node>(&task.node_id).is_some_and(|node| {
+        held_reason(node).is_some()
+            || node.status.as_ref().is_some_and(|status| status.state() == State::Down)
+    })
 }
 
 /// Whether the task belongs to a run of a job.

@@ -1425,6 +1425,23 @@ pub struct RestoreBackupResponse {
     #[prost(string, tag = "2")]
     pub cluster_id: ::prost::alloc::string::String,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RehearseRestoreResponse {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AnnounceRestoreRequest {
+    /// The managers of the restored swarm.
+    #[prost(message, repeated, tag = "1")]
+    pub managers: ::prost::alloc::vec::Vec<ManagerPeer>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AnnounceRestoreResponse {
+    /// Whether the receiver is one of those managers.
+    #[prost(bool, tag = "1")]
+    pub is_member: bool,
+    /// Whether its own raft group has a leader.
+    #[prost(bool, tag = "2")]
+    pub has_leader: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TellRemovedRequest {
     /// The receiver's raft id. Another manager at its address ignores the call.
@@ -1436,7 +1453,7 @@ pub struct TellRemovedRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TellRemovedResponse {
-    /// Whether the receiver was that member. It leaves its raft group then.
+    /// Whether the receiver leaves its raft group. Only version 0.1 does.
     #[prost(bool, tag = "1")]
     pub removed: bool,
 }
@@ -1761,7 +1778,6 @@ pub mod restore_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Served by a daemon that is in no swarm.
     #[derive(Debug, Clone)]
     pub struct RestoreClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -1842,8 +1858,8 @@ pub mod restore_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Restores a swarm with this daemon as its only manager. The first message has the options, the others the content in
-        /// order. Returns when the manager leads. After an error nothing is left of it.
+        /// Restores a swarm with this daemon, which is in none, as its only manager. The first message has the options, the others
+        /// the content in order. Returns when the manager leads. After an error nothing is left of it.
         pub async fn restore_backup(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -1870,6 +1886,34 @@ pub mod restore_client {
                 .insert(GrpcMethod::new("skep.v1.Restore", "RestoreBackup"));
             self.inner.client_streaming(req, path, codec).await
         }
+        /// Restores a backup into a temporary folder, loads it from there and deletes it. Contacts nobody, and works in every state
+        /// of the daemon. Only the facts of the options are used.
+        pub async fn rehearse_restore(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::RestoreBackupRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<super::RehearseRestoreResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/skep.v1.Restore/RehearseRestore",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("skep.v1.Restore", "RehearseRestore"));
+            self.inner.client_streaming(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1885,8 +1929,8 @@ pub mod restore_server {
     /// Generated trait containing gRPC methods that should be implemented for use with RestoreServer.
     #[async_trait]
     pub trait Restore: std::marker::Send + std::marker::Sync + 'static {
-        /// Restores a swarm with this daemon as its only manager. The first message has the options, the others the content in
-        /// order. Returns when the manager leads. After an error nothing is left of it.
+        /// Restores a swarm with this daemon, which is in none, as its only manager. The first message has the options, the others
+        /// the content in order. Returns when the manager leads. After an error nothing is left of it.
         async fn restore_backup(
             &self,
             request: tonic::Request<tonic::Streaming<super::RestoreBackupRequest>>,
@@ -1894,8 +1938,16 @@ pub mod restore_server {
             tonic::Response<super::RestoreBackupResponse>,
             tonic::Status,
         >;
+        /// Restores a backup into a temporary folder, loads it from there and deletes it. Contacts nobody, and works in every state
+        /// of the daemon. Only the facts of the options are used.
+        async fn rehearse_restore(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::RestoreBackupRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<super::RehearseRestoreResponse>,
+            tonic::Status,
+        >;
     }
-    /// Served by a daemon that is in no swarm.
     #[derive(Debug)]
     pub struct RestoreServer<T> {
         inner: Arc<T>,
@@ -2004,6 +2056,53 @@ pub mod restore_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RestoreBackupSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/skep.v1.Restore/RehearseRestore" => {
+                    #[allow(non_camel_case_types)]
+                    struct RehearseRestoreSvc<T: Restore>(pub Arc<T>);
+                    impl<
+                        T: Restore,
+                    > tonic::server::ClientStreamingService<super::RestoreBackupRequest>
+                    for RehearseRestoreSvc<T> {
+                        type Response = super::RehearseRestoreResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::RestoreBackupRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Restore>::rehearse_restore(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RehearseRestoreSvc(inner);
                         let codec = crate::codec::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -2151,8 +2250,32 @@ pub mod former_members_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Tells a manager that its swarm was restored from a backup, and that it is no member of the restored raft group. It keeps
-        /// its log aside and joins the restored swarm.
+        /// Tells a manager that its swarm was restored from a backup elsewhere. It reports that, and changes nothing.
+        pub async fn announce_restore(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AnnounceRestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AnnounceRestoreResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/skep.v1.FormerMembers/AnnounceRestore",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("skep.v1.FormerMembers", "AnnounceRestore"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// What version 0.1 sends instead. It is taken as an announcement: the receiver stays in its raft group.
         pub async fn tell_removed(
             &mut self,
             request: impl tonic::IntoRequest<super::TellRemovedRequest>,
@@ -2192,8 +2315,15 @@ pub mod former_members_server {
     /// Generated trait containing gRPC methods that should be implemented for use with FormerMembersServer.
     #[async_trait]
     pub trait FormerMembers: std::marker::Send + std::marker::Sync + 'static {
-        /// Tells a manager that its swarm was restored from a backup, and that it is no member of the restored raft group. It keeps
-        /// its log aside and joins the restored swarm.
+        /// Tells a manager that its swarm was restored from a backup elsewhere. It reports that, and changes nothing.
+        async fn announce_restore(
+            &self,
+            request: tonic::Request<super::AnnounceRestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AnnounceRestoreResponse>,
+            tonic::Status,
+        >;
+        /// What version 0.1 sends instead. It is taken as an announcement: the receiver stays in its raft group.
         async fn tell_removed(
             &self,
             request: tonic::Request<super::TellRemovedRequest>,
@@ -2279,6 +2409,52 @@ pub mod former_members_server {
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
+                "/skep.v1.FormerMembers/AnnounceRestore" => {
+                    #[allow(non_camel_case_types)]
+                    struct AnnounceRestoreSvc<T: FormerMembers>(pub Arc<T>);
+                    impl<
+                        T: FormerMembers,
+                    > tonic::server::UnaryService<super::AnnounceRestoreRequest>
+                    for AnnounceRestoreSvc<T> {
+                        type Response = super::AnnounceRestoreResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AnnounceRestoreRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as FormerMembers>::announce_restore(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AnnounceRestoreSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/skep.v1.FormerMembers/TellRemoved" => {
                     #[allow(non_camel_case_types)]
                     struct TellRemovedSvc<T: FormerMembers>(pub Arc<T>);
@@ -3059,6 +3235,26 @@ pub struct DiagnosisReport {
     /// The running containers of the local engine that mount Docker's socket.
     #[prost(message, repeated, tag = "16")]
     pub socket_mounts: ::prost::alloc::vec::Vec<SocketMount>,
+    #[prost(message, repeated, tag = "17")]
+    pub failures: ::prost::alloc::vec::Vec<RepeatedFailure>,
+}
+/// A background activity that keeps failing.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RepeatedFailure {
+    /// Lower case with dashes, such as "backup".
+    #[prost(string, tag = "1")]
+    pub activity: ::prost::alloc::string::String,
+    /// The node or address that it concerns; may be empty.
+    #[prost(string, tag = "2")]
+    pub subject: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub count: u64,
+    /// Since the first of these failures.
+    #[prost(uint64, tag = "4")]
+    pub seconds: u64,
+    /// The last one, as it was logged.
+    #[prost(string, tag = "5")]
+    pub text: ::prost::alloc::string::String,
 }
 /// A container that mounts Docker's socket.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3114,6 +3310,9 @@ pub struct DiagnosisMachine {
     /// Share of the last minute in which some process waited for memory, in hundredths of a percent.
     #[prost(uint32, tag = "14")]
     pub memory_pressure: u32,
+    /// Whether a small write to the state folder did not finish in time.
+    #[prost(bool, tag = "15")]
+    pub disk_hangs: bool,
 }
 /// An attempt to connect to a port of another manager.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3631,6 +3830,21 @@ pub struct RebalanceRequest {
     /// Whether only to plan.
     #[prost(bool, tag = "2")]
     pub dry_run: bool,
+    /// Whether tasks with local volumes or writable bind mounts may move too.
+    #[prost(bool, tag = "3")]
+    pub leave_data_behind: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelRebalanceRequest {
+    /// Empty: all services.
+    #[prost(string, repeated, tag = "1")]
+    pub service_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelRebalanceResponse {
+    /// Tasks that were to move.
+    #[prost(uint64, tag = "1")]
+    pub tasks: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RebalanceResponse {
@@ -3886,6 +4100,31 @@ pub mod moves_client {
             req.extensions_mut().insert(GrpcMethod::new("skep.v1.Moves", "Rebalance"));
             self.inner.unary(req, path, codec).await
         }
+        /// Stops a rebalance. Tasks that still run where they were stay there.
+        pub async fn cancel_rebalance(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelRebalanceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelRebalanceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/skep.v1.Moves/CancelRebalance",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("skep.v1.Moves", "CancelRebalance"));
+            self.inner.unary(req, path, codec).await
+        }
         /// The tasks that are to move, and what each of them waits for.
         pub async fn list_moves(
             &mut self,
@@ -3934,6 +4173,14 @@ pub mod moves_server {
             request: tonic::Request<super::RebalanceRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RebalanceResponse>,
+            tonic::Status,
+        >;
+        /// Stops a rebalance. Tasks that still run where they were stay there.
+        async fn cancel_rebalance(
+            &self,
+            request: tonic::Request<super::CancelRebalanceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelRebalanceResponse>,
             tonic::Status,
         >;
         /// The tasks that are to move, and what each of them waits for.
@@ -4092,6 +4339,51 @@ pub mod moves_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RebalanceSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/skep.v1.Moves/CancelRebalance" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelRebalanceSvc<T: Moves>(pub Arc<T>);
+                    impl<
+                        T: Moves,
+                    > tonic::server::UnaryService<super::CancelRebalanceRequest>
+                    for CancelRebalanceSvc<T> {
+                        type Response = super::CancelRebalanceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelRebalanceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Moves>::cancel_rebalance(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelRebalanceSvc(inner);
                         let codec = crate::codec::SmallBufferCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -1,0 +1,82 @@
+//! Data that a task keeps on its node, and that stays there when the task moves.
+
+use crate::swarmkit::{Mount, Service, TaskSpec, mount::Type, task_spec::Runtime};
+
+/// Label of a service whose tasks may be rebalanced although they have local data. The only value is [`DISPOSABLE`].
+pub const LOCAL_DATA_LABEL: &str = "skep.local-data";
+/// A new task does not need the data of the old one.
+pub const DISPOSABLE: &str = "disposable";
+
+/// File systems for which the `local` driver keeps no data on the node.
+const SHARED_TYPES: [&str; 7] = ["nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "tmpfs"];
+
+/// The local volumes and writable bind mounts of a task, each as words such as `volume data`.
+pub fn local_data(spec: &TaskSpec) -> Vec<String> {
+    let Some(Runtime::Container(container)) = &spec.runtime else { return Vec::new() };
+    container.mounts.iter().filter_map(described).collect()
+}
+
+/// Whether the tasks of a service have local data that it needs.
+pub fn needs_local_data(service: &Service) -> bool {
+    let Some(spec) = &service.spec else { return false };
+    let label = spec.annotations.as_ref().and_then(|own| own.labels.get(LOCAL_DATA_LABEL));
+    label.is_none_or(|value| value.trim() != DISPOSABLE)
+        && spec.task.as_ref().is_some_and(|task| !local_data(task).is_empty())
+}
+
+fn described(mount: &Mount) -> Option<String> {
+    let Mount { source, target, .. } = mount;
+    match mount.r#type() {
+        Type::Volume if !is_local(mount) => None,
+        Type::Volume if source.is_empty() => Some(format!("the volume at {target}")),
+        Type::Volume => Some(format!("volume {source}")),
+        Type::Bind if !mount.readonly && !source.ends_with(".sock") => {
+            Some(format!("bind mount {source}"))
+        }
+        _ => None,
+    }
+}
+
+fn is_local(volume: &Mount) -> bool {
+    let driver = volume.volume_options.as_ref().and_then(|options| options.driver_config.as_ref());
+    driver.is_none_or(|driver| {
+        let is_shared =
+            driver.options.get("type").is_some_and(|kind| SHARED_TYPES.contains(&kind.as_str()));
+        matches!(driver.name.as_str(), "" | "local") && !is_shared
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::swarmkit::{Driver, mount::VolumeOptions};
+
+    #[test]
+    fn only_data_on_the_node_counts() {
+        let mount = |kind: Type, source: &str| Mount {
+            r#type: kind.into(),
+            source: source.into(),
+            target: "/t".into(),
+            ..Default::default()
+        };
+        let driven = |name: &str, kind: &str| {
+            let driver =
+                Driver { name: name.into(), options: [("type".into(), kind.into())].into() };
+            let options = VolumeOptions { driver_config: Some(driver), ..Default::default() };
+            Mount { volume_options: Some(options), ..mount(Type::Volume, "data") }
+        };
+        for (mount, expected) in [
+            (mount(Type::Volume, "data"), Some("volume data")),
+            (mount(Type::Volume, ""), Some("the volume at /t")),
+            (driven("local", "none"), Some("volume data")),
+            (driven("local", "nfs"), None),
+            (driven("rexray", ""), None),
+            (mount(Type::Bind, "/srv"), Some("bind mount /srv")),
+            (Mount { readonly: true, ..mount(Type::Bind, "/srv") }, None),
+            (mount(Type::Bind, "/var/run/docker.sock"), None),
+            (mount(Type::Tmpfs, ""), None),
+        ] {
+            assert_eq!(described(&mount).as_deref(), expected, "{mount:?}");
+        }
+    }
+}

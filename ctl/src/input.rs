@@ -68,15 +68,15 @@ fn no_text(what: &str, error: TextError) -> Failure {
     Failure::Input { what: what.to_owned(), source }
 }
 
-/// A key: asked for on the terminal without showing it, or the first line of the standard input that holds one.
-pub fn key(prompt: &str) -> Result<Zeroizing<String>, Failure> {
+/// A key: asked for on the terminal without showing it, or found in the standard input by its prefix.
+pub fn key(prompt: &str, prefix: &str) -> Result<Zeroizing<String>, Failure> {
     let failed = |source| no_text("the key", source);
     let key = if io::stdin().is_terminal() {
         let typed =
             Zeroizing::new(rpassword::prompt_password(prompt).map_err(|e| failed(e.into()))?);
-        skep_input::key_line(&typed).map(|key| Zeroizing::new(key.to_owned()))
+        skep_input::find_key(&typed, prefix).map(|key| Zeroizing::new(key.to_owned()))
     } else {
-        skep_input::read_key(io::stdin().lock()).map_err(failed)?
+        skep_input::read_prefixed_key(io::stdin().lock(), prefix).map_err(failed)?
     };
     key.ok_or_else(|| {
         Failure::Invalid("no key given; enter it at the prompt or pipe it to standard input".into())

@@ -29,6 +29,38 @@ pub fn read_key(source: impl BufRead) -> Result<Option<Zeroizing<String>>, TextE
     Ok(None)
 }
 
+/// The beginning of every unlock key.
+pub const UNLOCK_KEY_PREFIX: &str = "SWMKEY-";
+/// The beginning of every join token.
+pub const JOIN_TOKEN_PREFIX: &str = "SWMTKN-";
+
+/// The first word that begins with `prefix`, as in the saved output of a command. Otherwise like [`key_line`].
+pub fn find_key<'t>(text: &'t str, prefix: &str) -> Option<&'t str> {
+    prefixed_word(text, prefix).or_else(|| key_line(text))
+}
+
+fn prefixed_word<'t>(text: &'t str, prefix: &str) -> Option<&'t str> {
+    let mut lines = text.lines().filter_map(key_line);
+    let word = lines.find_map(|line| Some(&line[line.find(prefix)?..]))?;
+    word.split(|c: char| c.is_whitespace() || "\"'`,".contains(c)).next()
+}
+
+/// Like [`read_key`], with the rules of [`find_key`]. It reads on only after a line of several words.
+pub fn read_prefixed_key(
+    source: impl BufRead,
+    prefix: &str,
+) -> Result<Option<Zeroizing<String>>, TextError> {
+    let (mut lines, mut key) = (Lines::new(source), None);
+    while lines.read_one()? {
+        let text = decode(&lines.bytes)?;
+        key = find_key(&text, prefix).map(|key| Zeroizing::new(key.to_owned()));
+        if key.as_ref().is_some_and(|key| !key.contains(char::is_whitespace)) {
+            break;
+        }
+    }
+    Ok(key)
+}
+
 /// Reads one line, which may be empty, without surrounding white space.
 pub fn read_line(source: impl BufRead) -> Result<Zeroizing<String>, TextError> {
     let mut lines = Lines::new(source);
@@ -127,5 +159,19 @@ mod tests {
         }
         let key = read_key(BufReader::new(Open(false))).unwrap().unwrap();
         assert_eq!(key.as_str(), "KEY-1");
+    }
+
+    #[test]
+    fn a_key_is_found_in_the_saved_output_of_a_command() {
+        let saved = "Swarm updated.\r\n\r\n    skep swarm join --token SWMTKN-1-a-b m:2377\r\n# SWMKEY-1-old\n  SWMKEY-1-a+/b\r\nStore it.";
+        for (text, prefix, expected) in [
+            (saved, UNLOCK_KEY_PREFIX, "SWMKEY-1-a+/b"),
+            (saved, JOIN_TOKEN_PREFIX, "SWMTKN-1-a-b"),
+            ("KEY='SWMKEY-1-x'\n", UNLOCK_KEY_PREFIX, "SWMKEY-1-x"),
+            ("no key\nat all\n", UNLOCK_KEY_PREFIX, "no key"),
+        ] {
+            let found = read_prefixed_key(text.as_bytes(), prefix).unwrap().unwrap();
+            assert_eq!((found.as_str(), find_key(text, prefix)), (expected, Some(expected)));
+        }
     }
 }

@@ -14,7 +14,7 @@ impl Unlock {
     /// Prompts for the key and unlocks the manager.
     pub async fn run(self, session: Session) -> Result<(), Failure> {
         let connection = &session.connection;
-        let key = input::key("Enter unlock key: ")?;
+        let key = input::key("Enter unlock key: ", skep_input::UNLOCK_KEY_PREFIX)?;
         let request = connection.request(UnlockRequest { unlock_key: key.to_string() });
         let reply = connection.daemon().unlock(request).await;
         reply.map_err(Failure::call("unlock this manager"))?;

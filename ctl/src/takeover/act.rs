@@ -88,7 +88,10 @@ impl JoinOptions {
                 let invitation = engine::invitation(socket).await?;
                 (invitation.managers, invitation.token)
             }
-            (None, Some("-")) => (self.join.clone(), input::key("Enter join token: ")?),
+            (None, Some("-")) => (
+                self.join.clone(),
+                input::key("Enter join token: ", skep_input::JOIN_TOKEN_PREFIX)?,
+            ),
             (None, token) => {
                 (self.join.clone(), Zeroizing::new(token.unwrap_or_default().to_owned()))
             }

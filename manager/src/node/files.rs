@@ -301,7 +301,12 @@ impl NodeFiles {
         let Some(path) = path else { return Ok(None) };
         let key = File::open(path)
             .map_err(skep_input::TextError::from)
-            .and_then(|file| skep_input::read_key(io::BufReader::new(file)))
+            .and_then(|file| {
+                skep_input::read_prefixed_key(
+                    io::BufReader::new(file),
+                    skep_input::UNLOCK_KEY_PREFIX,
+                )
+            })
             .map_err(|error| failed(path, format!("the unlock key cannot be read: {error}")))?;
         match key.map(|key| key.parse()) {
             Some(Ok(key)) => Ok(Some(key)),

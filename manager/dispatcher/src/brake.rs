@@ -11,8 +11,8 @@ use skep_proto::lost_nodes::LostNodeLimits;
 
 use super::timing::RETURN_TIME;
 
-/// Fewer silent nodes than this are not most of a swarm, however small it is.
-const MOST_MIN: usize = 5;
+/// So many silent nodes are no mass failure, unless they are all there are: starting their tasks again overloads nothing.
+const FEW_MAX: usize = 10;
 /// From so many nodes on it is suspicious that all of them are silent.
 const ALL_MIN: usize = 3;
 /// While most nodes are silent, the others are declared down so many times more slowly.
@@ -99,10 +99,14 @@ impl Brake {
         if nodes >= ALL_MIN && silent >= nodes {
             return (0, Hold::All(census));
         }
+
         if self.are_returning(now, census) {
             return (0, Hold::Returning(census));
         }
-        let (at_once, per_minute, hold) = if silent >= MOST_MIN && 2 * silent > nodes {
+        if silent <= FEW_MAX.min(limits.at_once(nodes)) {
+            return (usize::MAX, Hold::Many(census));
+        }
+        let (at_once, per_minute, hold) = if silent > FEW_MAX && 2 * silent > nodes {
             (1.0, (per_minute / MOST_SLOWDOWN).max(PER_MINUTE_MIN), Hold::Most(census))
         } else {
             (at_once, per_minute, Hold::Many(census))

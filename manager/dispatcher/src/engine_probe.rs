@@ -3,7 +3,8 @@
 //! An engine that has closed its connection, or whose heartbeat is missing, is asked at once: a Docker Engine listens on its
 //! gossip port for as long as it lives. If nobody answers there either, the node is gone from two sides, and no longer
 //! waited for. That counts only for engines whose port answered this leader before, because a firewall may be in between.
-//! An engine that does answer has the full grace.
+//! An engine that does answer has the full grace. A refused connection is waited for longer than silence: it comes at once,
+//! also from a firewall or while the engine restarts, and containers outlive their engine.
 
 use std::{
     io::ErrorKind,
@@ -27,11 +28,13 @@ use super::{leadership::Leadership, sessions::Session};
 
 /// How often silent engines are looked for.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Attempts to reach a silent engine, which may just be restarting …
+/// Attempts to reach a machine that does not answer.
 const ATTEMPTS: u32 = 3;
-/// … and the pause between them.
+/// Attempts while connections are refused. They take as long as the grace of a small swarm.
+const REFUSED_ATTEMPTS: u32 = 8;
+/// Delay between two attempts.
 const ATTEMPT_PAUSE: Duration = Duration::from_secs(2);
-/// The engines are near.
+/// Engines are on the local network, so 1 s is enough.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// New engines whose port is tried each second.
 const FIRST_PROBES_MAX: usize = 20;
@@ -111,9 +114,8 @@ async fn ask(leadership: &Leadership, session: Arc<Session>, is_new: bool) {
         let answer = ask_port(addr).await;
         return session.port.set(if answer == Answer::Open { ANSWERED } else { UNKNOWN });
     }
-    let mut engine_died = false;
-    for attempt in 0..ATTEMPTS {
-        if attempt > 0 {
+    for attempt in 1..=REFUSED_ATTEMPTS {
+        if attempt > 1 {
             sleep(ATTEMPT_PAUSE).await;
         }
         if !session.heartbeat.is_overdue(leadership.listened()) {
@@ -122,11 +124,12 @@ async fn ask(leadership: &Leadership, session: Arc<Session>, is_new: bool) {
         match ask_port(addr).await {
             // It lives, and has the full grace. It may still die in that time, so it is asked again.
             Answer::Open => return session.port.set(ANSWERED),
-            answer => engine_died = answer == Answer::Refused,
+            Answer::Silence if attempt >= ATTEMPTS => break,
+            Answer::Silence | Answer::Refused => {}
         }
     }
     tracing::info!(node = %session.node, %addr, "the engine is silent, and its gossip port does not answer");
-    leadership.liveness.lock().gone(&session.node, session.id, leadership.listened(), engine_died);
+    leadership.liveness.lock().gone(&session.node, session.id, leadership.listened());
 }
 
 /// What a node says at its gossip port.

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use skep_objects::node::runs_tasks;
 use skep_objects::task::state;
+use skep_proto::swarmkit::Node;
 use skep_proto::swarmkit::{Task, TaskState, Volume};
 use skep_store::{Action, Event, Kind, Selector};
 
@@ -47,7 +49,16 @@ pub(super) fn dispatch_event(leadership: &Leadership, event: &Event) {
         Event::Node(change) if change.action() == Action::Remove => {
             leadership.removed(&change.id.into());
         }
-        Event::Node(change) => leadership.sessions.node_changed(&change.id.into()),
+        Event::Node(change) => {
+            // A role or a pair can change during a session.
+            let runs = |node: &Option<Arc<Node>>| {
+                node.as_ref().is_some_and(|node| runs_tasks(node, node.description.as_ref()))
+            };
+            if runs(&change.old) != runs(&change.new) {
+                leadership.liveness.lock().set_runs_tasks(&change.id.into(), runs(&change.new));
+            }
+            leadership.sessions.node_changed(&change.id.into());
+        }
         Event::Task(change) => {
             for (node, task_change) in affected_nodes(change.old.as_deref(), change.new.as_deref())
             {

@@ -64,6 +64,8 @@ pub(super) struct Leadership {
     pub listening_time: ListeningTime,
     /// The heartbeat period when the leadership began.
     pub first_period: Duration,
+    /// See [`DispatcherService::set_duplicate_swarm`](super::DispatcherService::set_duplicate_swarm).
+    pub has_duplicate_swarm: AtomicBool,
     began: Instant,
     registrations: Mutex<HashMap<NodeId, Registrations>>,
     storm: Mutex<Storm>,
@@ -91,6 +93,7 @@ impl Leadership {
             message_rate: MessageRate::default(),
             listening_time: ListeningTime::default(),
             first_period: period_of(&view),
+            has_duplicate_swarm: AtomicBool::new(false),
             began: Instant::now(),
             registrations: Mutex::default(),
             storm: Mutex::default(),
@@ -143,12 +146,17 @@ impl Leadership {
         let (new_local_engine, runs_tasks, has_engine) = match self.store.view().get::<Node>(&node)
         {
             Some(node) => {
+                self.check_duplicate_swarm(node)?;
                 let described = description.as_ref();
                 let members = self.group.members();
                 let new = is_new_local_engine(node, described, &addr, &members);
                 (new, runs_tasks(node, described), !is_ours(described))
             }
-            None => return Err(Status::unknown("node not found")),
+            None => {
+                let hostname = description.as_ref().map_or("", |own| own.hostname.as_str());
+                tracing::warn!(failing = "node-unknown", subject = %node, hostname, addr, "a node that is not part of this swarm asks for a session");
+                return Err(Status::unknown("node not found"));
+            }
         };
         self.count_registration(node)?;
         self.count_for_storm();
@@ -164,6 +172,18 @@ impl Leadership {
             sleep(GOSSIP_PORT_RELEASE_TIME).await;
         }
         self.unless_over(self.open_session(node, has_engine))
+    }
+
+    /// Refuses a node that may work for a second swarm with the same ID. Assignments from here would stop its tasks.
+    fn check_duplicate_swarm(&self, node: &Node) -> Result<(), Status> {
+        let is_ready = node.status.as_ref().is_some_and(|status| status.state() == State::Ready);
+        let is_new = node.description.is_none() || node.id == self.own_node;
+        if self.has_duplicate_swarm.load(Ordering::Relaxed) && !is_ready && !is_new {
+            return Err(Status::unavailable(
+                "this swarm was restored from a backup, and the original one still runs",
+            ));
+        }
+        Ok(())
     }
 
     /// Opens a session. A node that gave up its call may register twice at the same time, so the session that is open and
@@ -316,7 +336,8 @@ impl Leadership {
         liveness.excuse(now + RETURN_TIME);
     }
 
-    fn period(&self) -> Duration {
+    /// The heartbeat period.
+    pub fn period(&self) -> Duration {
         Duration::from_millis(self.period_ms.load(Ordering::Relaxed))
     }
 

@@ -27,6 +27,7 @@ mod dependencies;
 mod docker_socket;
 mod engine_probe;
 mod fan_out;
+mod forwarders;
 mod leadership;
 mod listening_time;
 mod liveness;
@@ -116,6 +117,13 @@ impl DispatcherService {
         self.inner.leadership.load().as_ref().map_or(0, |leadership| leadership.sessions.len())
     }
 
+    /// While another swarm has this one's ID, nodes that are not ready here are refused: they work for that one.
+    pub fn set_duplicate_swarm(&self, has_duplicate_swarm: bool) {
+        if let Ok(leadership) = self.leadership() {
+            leadership.has_duplicate_swarm.store(has_duplicate_swarm, Ordering::Relaxed);
+        }
+    }
+
     fn leadership(&self) -> Result<Arc<Leadership>, Status> {
         let leadership = self.inner.leadership.load_full();
         leadership.ok_or_else(|| Status::aborted("dispatcher is stopped"))
@@ -171,6 +179,7 @@ async fn run_loops(serving: Serving, queue: mpsc::Receiver<NodeWrite>) {
         liveness_loop::record_unknown(leadership),
         liveness_loop::end_unconfirmed(leadership),
         engine_probe::run(leadership),
+        forwarders::run(leadership),
     );
 }
 

@@ -63,6 +63,14 @@ impl HeartbeatDeadline {
         self.overdue_ms.store(millis(now), Ordering::Relaxed);
     }
 
+    /// The session lasts for at least `grace` after a heartbeat is missing, unless its node is known to be gone.
+    pub fn prolong(&self, grace: Duration) {
+        let overdue = self.overdue_ms.load(Ordering::Relaxed);
+        if self.deadline() > overdue {
+            self.deadline_ms.fetch_max(overdue.saturating_add(millis(grace)), Ordering::Relaxed);
+        }
+    }
+
     /// Whether a heartbeat is missing.
     pub fn is_overdue(&self, now: Duration) -> bool {
         self.overdue_ms.load(Ordering::Relaxed) <= millis(now)
@@ -81,24 +89,14 @@ enum NodeState {
     /// A session is being opened.
     Registering { deadline: u64 },
     /// In session.
-    Live { session: SessionId, heartbeat: Arc<HeartbeatDeadline>, engine_died: bool },
+    Live { session: SessionId, heartbeat: Arc<HeartbeatDeadline> },
     /// Its deadline has expired, and it is not declared down yet.
-    Silent { registered: bool, engine_died: bool },
+    Silent { registered: bool },
     /// Down. It counts as part of a mass failure for a while.
     Down { lately_until: u64, orphaned_at: u64 },
 }
 
 impl NodeState {
-    fn has_failed(&self) -> bool {
-        match self {
-            NodeState::Unknown { .. } | NodeState::Registering { .. } => false,
-            NodeState::Live { engine_died, .. } | NodeState::Silent { engine_died, .. } => {
-                *engine_died
-            }
-            NodeState::Down { .. } => true,
-        }
-    }
-
     /// When something happens unless the node does something. `None` for silent nodes: they are in a queue of their own.
     fn deadline(&self) -> Option<u64> {
         match self {
@@ -185,8 +183,10 @@ impl Liveness {
             self.excuse(returned);
             self.next_return = returned + RETURN_PAUSES * (returned - now);
         }
-        if let Some(watched) =
-            self.nodes.get_mut(&node).filter(|watched| !watched.state.has_failed())
+        if let Some(watched) = self
+            .nodes
+            .get_mut(&node)
+            .filter(|watched| !matches!(watched.state, NodeState::Down { .. }))
         {
             watched.returned_until = millis(now + RETURN_TIME);
         }
@@ -195,7 +195,7 @@ impl Liveness {
 
     /// The node is in session, until the heartbeat's deadline.
     pub fn live(&mut self, node: NodeId, session: SessionId, heartbeat: Arc<HeartbeatDeadline>) {
-        self.set(node, NodeState::Live { session, heartbeat, engine_died: false });
+        self.set(node, NodeState::Live { session, heartbeat });
     }
 
     /// The node was down when the leadership began.
@@ -204,9 +204,8 @@ impl Liveness {
         self.set(node, NodeState::Down { lately_until: 0, orphaned_at });
     }
 
-    /// The node is gone, unless it has another session: it is not waited for. If its engine has died, and not only its
-    /// network, its containers have too.
-    pub fn gone(&mut self, node: &NodeId, session: SessionId, now: Duration, engine_died: bool) {
+    /// The node is gone, unless it has another session: it is not waited for.
+    pub fn gone(&mut self, node: &NodeId, session: SessionId, now: Duration) {
         let heartbeat = match self.nodes.get(node).map(|watched| &watched.state) {
             Some(NodeState::Live { session: held, heartbeat, .. }) if *held == session => {
                 heartbeat.clone()
@@ -214,7 +213,7 @@ impl Liveness {
             _ => return,
         };
         heartbeat.extend(now, now);
-        self.set(*node, NodeState::Live { session, heartbeat, engine_died });
+        self.set(*node, NodeState::Live { session, heartbeat });
     }
 
     /// Whether the node can run tasks. It can unless this says otherwise.
@@ -304,17 +303,17 @@ impl Liveness {
                 self.queue.push(Reverse((deadline, number, node)));
                 continue;
             }
-            let (session, engine_died) = match &watched.state {
-                NodeState::Live { session, engine_died, .. } => (Some(*session), *engine_died),
+            let session = match &watched.state {
+                NodeState::Live { session, .. } => Some(*session),
                 NodeState::Down { .. } => {
                     expired.push(Expired::DownTooLong { node });
                     self.forget(&node);
                     continue;
                 }
-                _ => (None, false),
+                _ => None,
             };
             expired.push(Expired::Silent { node, session });
-            self.set(node, NodeState::Silent { registered: session.is_some(), engine_died });
+            self.set(node, NodeState::Silent { registered: session.is_some() });
         }
         self.release(now, limits, &mut expired);
         expired
@@ -335,13 +334,11 @@ impl Liveness {
         }
         self.next_release = now + RELEASE_INTERVAL;
         let (allowed, hold) = self.brake.allows(now, limits, self.census(now));
-        let released = match hold {
-            // What ran there has ended, and nothing moves, because no node is left.
-            Hold::All(_) => self.take_silent(|_, engine_died| engine_died),
-            _ => self.take_silent(|index, _| index < allowed),
-        };
+        let released: Vec<_> = self.silent.drain(..allowed.min(self.silent.len())).collect();
         self.brake.lost(released.len());
-        for (node, registered) in released {
+        for (node, ..) in released {
+            let state = self.nodes.get(&node).map(|watched| &watched.state);
+            let registered = matches!(state, Some(NodeState::Silent { registered: true }));
             expired.push(Expired::Down { node, registered });
             let (lately_until, orphaned_at) = (now + LOST_LATELY, now + ORPHANED_AFTER);
             let (lately_until, orphaned_at) = (millis(lately_until), millis(orphaned_at));
@@ -351,27 +348,6 @@ impl Liveness {
             *reported = true;
             expired.push(Expired::Held { node: *node, hold });
         }
-    }
-
-    /// Takes those silent nodes that `wanted` chooses by their place in the queue, and by whether their engine has died.
-    /// Returns whether each was registered.
-    fn take_silent(&mut self, wanted: impl Fn(usize, bool) -> bool) -> Vec<(NodeId, bool)> {
-        let mut taken = Vec::new();
-        let mut index = 0;
-        let nodes = &self.nodes;
-        self.silent.retain(|(node, ..)| {
-            let (registered, engine_died) = match nodes.get(node).map(|watched| &watched.state) {
-                Some(NodeState::Silent { registered, engine_died }) => (*registered, *engine_died),
-                _ => (false, false),
-            };
-            let take = wanted(index, engine_died);
-            if take {
-                taken.push((*node, registered));
-            }
-            index += 1;
-            !take
-        });
-        taken
     }
 
     fn census(&self, now: Duration) -> Census {

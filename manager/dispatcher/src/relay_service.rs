@@ -13,6 +13,7 @@ use tonic::{Request, Response, Status, async_trait};
 use super::{
     DispatcherService, assignment_stream, calling_node,
     node_state::NodeChange,
+    service::forwarder,
     session_stream::{self, Messages},
 };
 
@@ -28,6 +29,9 @@ impl Sessions for DispatcherService {
         let (node, addr) = calling_node(&request)?;
         let leadership = self.leadership_soon().await?;
         let session = leadership.resume(node, &request.get_ref().session_id)?;
+        if let Some(forwarder) = forwarder(&request) {
+            session.forwarder.get_or_init(|| forwarder);
+        }
         leadership.write(node, Some(NodeChange::Ready { description: None, addr })).await?;
         let on_disconnect = request.extensions().get::<OnDisconnect>();
         Ok(Response::new(session_stream::session(leadership, session, on_disconnect)))

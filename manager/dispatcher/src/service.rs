@@ -1,6 +1,8 @@
 //! The gRPC service: identifies the caller and its session, and calls the module that answers.
 
-use skep_api::{Caller, OnDisconnect};
+use std::sync::Arc;
+
+use skep_api::{Caller, CallerKind, OnDisconnect};
 use skep_proto::{
     ids::NodeId,
     swarmkit::{
@@ -32,6 +34,7 @@ impl Dispatcher for DispatcherService {
         let (node, addr) = calling_node(&request)?;
         let leadership = self.leadership_soon().await?;
         let on_disconnect = request.extensions().get::<OnDisconnect>().cloned();
+        let forwarder = forwarder(&request);
         let SessionRequest { description, session_id } = request.into_inner();
         let session = match leadership.sessions.check(&node, &session_id) {
             Ok(session) => {
@@ -40,6 +43,9 @@ impl Dispatcher for DispatcherService {
             }
             Err(_) => leadership.register(node, description, addr).await?,
         };
+        if let Some(forwarder) = forwarder {
+            session.forwarder.get_or_init(|| forwarder);
+        }
         Ok(Response::new(session_stream::session(leadership, session, on_disconnect.as_ref())))
     }
 
@@ -130,6 +136,14 @@ impl Dispatcher for DispatcherService {
         let leadership = self.leadership()?;
         let session = leadership.sessions.check(&node, &request.get_ref().session_id)?;
         Ok(Response::new(assignment_stream::assignments(leadership, session, 0)))
+    }
+}
+
+/// The manager that has forwarded the call.
+pub(super) fn forwarder<T>(request: &Request<T>) -> Option<Arc<str>> {
+    match &request.extensions().get::<Caller>()?.kind {
+        CallerKind::Forwarded { by } => Some(by.clone()),
+        _ => None,
     }
 }
 

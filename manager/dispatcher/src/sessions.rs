@@ -58,6 +58,8 @@ pub struct Session {
     pub heartbeat: Arc<HeartbeatDeadline>,
     /// The engine's gossip port.
     pub port: EnginePort,
+    /// The manager that forwards the calls of the node, unless it is connected to the leader.
+    pub forwarder: std::sync::OnceLock<Arc<str>>,
     /// It was resumed, and its node has sent no heartbeat since.
     pub is_unconfirmed: AtomicBool,
     signal: watch::Sender<Signal>,
@@ -81,6 +83,7 @@ impl Session {
             id,
             heartbeat,
             port: EnginePort::new(has_engine),
+            forwarder: Default::default(),
             is_unconfirmed: AtomicBool::new(false),
             signal,
             load_balancers: Mutex::default(),

@@ -125,20 +125,35 @@ fn when_all_nodes_fall_silent_none_is_down_until_one_is_back() {
 }
 
 #[test]
-fn the_last_engines_are_down_when_they_have_died_and_not_only_their_network() {
+fn when_all_engines_refuse_connections_none_is_down() {
     let mut lives = Liveness::default();
     for name in ["a", "b", "c"] {
         lives.live(node(name), session(name), beat(15));
+        lives.gone(&node(name), session(name), s(2));
     }
-    for name in ["a", "b", "c"] {
-        lives.gone(&node(name), session(name), s(2), name != "b");
+    sweep(&mut lives, s(2));
+    assert_eq!(lives.held(), 3);
+}
+
+#[test]
+fn up_to_ten_nodes_are_down_at_once_however_often_they_fail() {
+    for (nodes, failing) in [(8, 5), (11, 10), (100, 10)] {
+        let mut lives = Liveness::default();
+        for round in 0..3 {
+            let deadline = 15 + 30 * round;
+            for number in 0..nodes {
+                let name = format!("n{number}");
+                lives.live(
+                    node(&name),
+                    session(&name),
+                    beat(if number < failing { deadline } else { 1_000 }),
+                );
+            }
+            let expired = sweep(&mut lives, s(deadline));
+            let down = expired.iter().filter(|expired| matches!(expired, Expired::Down { .. }));
+            assert_eq!(down.count(), failing, "{nodes} nodes, round {round}");
+        }
     }
-    let down: Vec<_> = sweep(&mut lives, s(2))
-        .into_iter()
-        .filter(|expired| matches!(expired, Expired::Down { .. }))
-        .collect();
-    assert_eq!(down, ["a", "c"].map(|name| Expired::Down { node: node(name), registered: true }));
-    assert_eq!(lives.held(), 1);
 }
 
 #[test]

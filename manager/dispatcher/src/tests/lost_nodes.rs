@@ -21,9 +21,10 @@ async fn engine_session(running: &Running, session_id: &str) -> (Messages, OnDis
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_engine_that_is_gone_from_two_sides_is_not_waited_for() {
+async fn an_engine_that_refuses_connections_has_the_grace_of_a_small_swarm() {
     let running = Running::with(&[("w", State::Ready)]).await;
-    for (port_stays, limits) in [(true, seconds(9)..seconds(17)), (false, seconds(4)..seconds(8))] {
+    for (port_stays, limits) in [(true, seconds(9)..seconds(17)), (false, seconds(9)..seconds(17))]
+    {
         let (mut messages, replaced) = engine_session(&running, "").await;
         let session = messages.next().await.unwrap().session_id;
         running.heartbeat("w", &session).await.unwrap();
@@ -80,4 +81,59 @@ async fn nodes_that_fall_silent_together_keep_their_tasks_until_the_operator_dec
     running.task.abort();
     until(|| running.task.is_finished()).await;
     assert_eq!(running.dispatcher.metrics().held_nodes.get(), 0, "another manager leads");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_behind_an_unreachable_manager_has_time_to_find_another() {
+    let running = Running::with(&[("w", State::Ready), ("direct", State::Ready)]).await;
+    running.group.join(2, "follower");
+    let mut request = from_addr("w", "10.0.0.7:4711", SessionRequest::default());
+    request.extensions_mut().get_mut::<skep_api::Caller>().unwrap().kind =
+        skep_api::CallerKind::Forwarded { by: "follower".into() };
+    let _stream = running.dispatcher.session(request).await.unwrap();
+    running.session("direct").await.unwrap();
+    running.group.set_reachable(2, false);
+    sleep(seconds(1)).await;
+    running.group.set_reachable(2, true);
+    sleep(seconds(40)).await;
+    assert_eq!((running.stored("w").0, running.stored("direct").0), (State::Ready, State::Down));
+    sleep(seconds(20)).await;
+    assert_eq!(running.stored("w").0, State::Down);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_becomes_a_manager_in_its_session_no_longer_counts_as_a_worker() {
+    use skep_proto::swarmkit::{EngineDescription, NodeDescription, NodeRole};
+    let names = ["founder", "a", "b", "c"];
+    let running = Running::with(&names.map(|name| (name, State::Ready))).await;
+    for name in names {
+        running.session(name).await.unwrap();
+    }
+    let promote = |node: &mut Node| {
+        let engine =
+            EngineDescription { engine_version: "skep-0.3.0".into(), ..Default::default() };
+        node.description = Some(NodeDescription { engine: Some(engine), ..Default::default() });
+        node.set_role(NodeRole::Manager);
+    };
+    let id = "founder".parse().unwrap();
+    running.store.update(|tx| tx.modify::<Node>(&id, promote)).await.unwrap();
+    sleep(seconds(30)).await;
+    let view = running.store.view();
+    let reason = held_reason(view.get_text::<Node>("a").unwrap());
+    assert_eq!(reason, Some("all 3 nodes fell silent together, so their tasks stay"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_swarm_takes_no_node_from_the_original_one() {
+    let running = Running::with(&[("ours", State::Ready), ("theirs", State::Down)]).await;
+    for name in ["ours", "theirs"] {
+        let (id, describe) =
+            (name.parse().unwrap(), |node: &mut Node| node.description = Some(Default::default()));
+        running.store.update(|tx| tx.modify::<Node>(&id, describe)).await.unwrap();
+    }
+    running.dispatcher.set_duplicate_swarm(true);
+    assert!(running.session("ours").await.is_ok());
+    assert!(running.session("theirs").await.is_err());
+    running.dispatcher.set_duplicate_swarm(false);
+    assert!(running.session("theirs").await.is_ok());
 }

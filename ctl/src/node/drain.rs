@@ -3,18 +3,31 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
+use serde_json::json;
 use skep_proto::{
     moves::DRAIN_LABEL,
     skep::{DeadlineAction, DrainRequest, ListMovesRequest},
-    swarmkit::{Node, node_spec::Availability},
+    swarmkit::{Node, node_spec::Availability, node_status::State},
 };
 use tokio::time::Instant;
 
+use super::left_behind::{LeavingTask, leaving_tasks, warn_of_data};
 use crate::{
-    cluster::update_node, duration::duration, errors::Failure, moves::MoveProgress,
-    name_arg::NameArg, objects::Stored as _, resolve::resolve_node, service::wait::WaitOptions,
-    session::Session, stored,
+    cluster::update_node,
+    duration::duration,
+    errors::{Failure, one_line},
+    moves::MoveProgress,
+    name_arg::NameArg,
+    objects::Stored as _,
+    output::{Column, column},
+    resolve::resolve_node,
+    service::wait::WaitOptions,
+    session::Session,
+    stored,
 };
+
+const COLUMNS: &[Column] =
+    &[column("Task", "TASK"), column("Node", "NODE"), column("Data", "DATA LEFT BEHIND")];
 
 /// Move the tasks of nodes away as their services allow, then drain the nodes
 #[derive(Debug, clap::Args)]
@@ -31,6 +44,9 @@ pub struct Drain {
     /// Maximum number of tasks of each node that move at a time
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     max_parallel: Option<u32>,
+    /// Print the tasks that would move and the data that they would leave behind; change nothing
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     wait: WaitOptions,
     /// IDs, ID prefixes, host names, or 'self'
@@ -61,6 +77,12 @@ impl Drain {
         for given in &self.nodes {
             nodes.push(resolve_node(&session.connection, given).await?);
         }
+        let leaving = leaving_tasks(&session.connection, &nodes).await?;
+        if self.dry_run {
+            let row = |task: &LeavingTask| json!({ "Task": task.name, "Node": task.node, "Data": task.data.join(", ") });
+            return session.output.table(COLUMNS, &leaving.iter().map(row).collect::<Vec<_>>());
+        }
+        warn_of_data(&leaving);
         let node_ids: Vec<String> = nodes.iter().map(|node| node.id.clone()).collect();
         let at_deadline = match self.at_deadline {
             Some(AtDeadline::Activate) => DeadlineAction::Activate,
@@ -102,8 +124,22 @@ impl Drain {
             let left = listing.nodes.iter().map(|node| node.tasks_left).sum();
             progress.show(left, &listing.moves);
             if !listing.nodes.iter().any(|node| node.draining) {
-                are_drained(session, nodes).await?;
-                if left == 0 {
+                let drained = drained(session, nodes).await?;
+                let has_tasks = |node: &&Node| {
+                    listing.nodes.iter().any(|own| own.node_id == node.id && own.tasks_left > 0)
+                };
+                let stopping: Vec<&Node> = drained.iter().filter(has_tasks).collect();
+                // A node that is not ready reports nothing.
+                if !stopping
+                    .iter()
+                    .any(|node| node.status.as_ref().is_some_and(|own| own.state() == State::Ready))
+                {
+                    for node in stopping {
+                        eprintln!(
+                            "Warning: node {} does not answer; if its containers still run, they stop when it is back",
+                            one_line(node.name())
+                        );
+                    }
                     return Ok(());
                 }
             }
@@ -118,8 +154,9 @@ impl Drain {
     }
 }
 
-/// Fails if a node is not drained, although it is not being emptied any more.
-async fn are_drained(session: &Session, nodes: &[Node]) -> Result<(), Failure> {
+/// The nodes as they are now. Fails if one is not drained, although it is not being emptied any more.
+async fn drained(session: &Session, nodes: &[Node]) -> Result<Vec<Node>, Failure> {
+    let mut drained = Vec::new();
     for node in nodes {
         let now = resolve_node(&session.connection, &node.id).await?;
         if now.spec.as_ref().is_some_and(|spec| spec.availability() != Availability::Drain) {
@@ -128,8 +165,9 @@ async fn are_drained(session: &Session, nodes: &[Node]) -> Result<(), Failure> {
                 now.name()
             )));
         }
+        drained.push(now);
     }
-    Ok(())
+    Ok(drained)
 }
 
 impl Activate {

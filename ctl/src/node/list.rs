@@ -170,10 +170,20 @@ const PROMOTED: &str = "promotion pending";
 fn pending(node: &Node) -> &'static str {
     let desired = node.spec.as_ref().map_or(NodeRole::Worker, |spec| spec.desired_role());
     match (desired, &node.manager_status) {
+        // It was a manager until a restore or a recovery.
+        (NodeRole::Manager, None) if node.role() == NodeRole::Manager && is_down(node) => {
+            "not a member"
+        }
         (NodeRole::Manager, None) => PROMOTED,
         (NodeRole::Worker, Some(_)) => "demotion pending",
         _ => "",
     }
+}
+
+fn is_down(node: &Node) -> bool {
+    node.status
+        .as_ref()
+        .is_some_and(|status| status.state() != skep_proto::swarmkit::node_status::State::Ready)
 }
 
 fn manager_status(node: &Node) -> String {

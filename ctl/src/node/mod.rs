@@ -1,6 +1,7 @@
 //! `skep node`: the nodes of the swarm.
 
 mod drain;
+mod left_behind;
 mod list;
 mod machines;
 mod pretty;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clap::ValueEnum;
 use skep_proto::swarmkit::{NodeRole, NodeSpec, node_spec};
 
+use super::left_behind::{leaving_tasks, warn_of_data};
 use crate::{
     cluster::update_node,
     errors::Failure,
@@ -83,6 +84,9 @@ impl Update {
         if let Some(key) = self.label_rm.iter().find(|key| !present(&spec, key)) {
             let text = format!("cannot update node {}: label {key} not found", self.node);
             return Err(Failure::Invalid(text));
+        }
+        if self.availability == Some(Availability::Drain) {
+            warn_of_data(&leaving_tasks(&session.connection, std::slice::from_ref(&node)).await?);
         }
         let added = pairs(&self.label_add);
         update_node(&session.connection, node, |spec| {

@@ -3,8 +3,11 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use skep_diagnosis::finding::counted;
 use skep_proto::{
-    skep::{ListMovesRequest, PlannedMove, RebalanceRequest, RebalanceResponse},
+    skep::{
+        CancelRebalanceRequest, ListMovesRequest, PlannedMove, RebalanceRequest, RebalanceResponse,
+    },
     swarmkit::Service,
 };
 use tokio::time::Instant;
@@ -30,6 +33,12 @@ pub struct Rebalance {
     /// Print the moves and change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Also move tasks with local volumes or writable bind mounts; they start without their data
+    #[arg(long)]
+    leave_data_behind: bool,
+    /// Stop a rebalance; tasks that have not moved yet stay
+    #[arg(long, conflicts_with_all = ["dry_run", "leave_data_behind", "detach", "wait"])]
+    cancel: bool,
     #[command(flatten)]
     wait: WaitOptions,
     /// Services whose tasks may move: IDs, ID prefixes or names [default: all]
@@ -44,10 +53,16 @@ impl Rebalance {
         for given in &self.services {
             service_ids.push(resolve::<Service>(&session.connection, given).await?.id);
         }
-        let planned = plan(&session, &service_ids, self.dry_run).await?;
+        if self.cancel {
+            return cancel(session, service_ids).await;
+        }
+        let planned = self.plan(&session, &service_ids, self.dry_run).await?;
         planned.notes.iter().for_each(|note| eprintln!("Note: {}", one_line(note)));
         if planned.moves_total == 0 {
-            return session.output.line("tasks are spread evenly; none has to move");
+            return session.output.line(match planned.notes.is_empty() {
+                true => "tasks are spread evenly; none has to move",
+                false => "no other task has to move",
+            });
         }
         let rows: Vec<Value> = planned.moves.iter().map(row).collect();
         session.output.table(COLUMNS, &rows)?;
@@ -59,7 +74,7 @@ impl Rebalance {
             return Ok(());
         }
         self.follow(&session, &planned).await?;
-        match plan(&session, &service_ids, true).await?.moves_total {
+        match self.plan(&session, &service_ids, true).await?.moves_total {
             0 => Ok(()),
             left => Err(Failure::Paused(format!(
                 "tasks are not spread evenly yet: {left} more can move; run the command again"
@@ -79,7 +94,7 @@ impl Rebalance {
             let mut listing = tokio::select! {
                 listing = progress.next() => listing?,
                 _ = tokio::signal::ctrl_c() => {
-                    return Err(Failure::Paused("interrupted; the tasks still move".into()));
+                    return Err(Failure::Paused("interrupted; the tasks still move; to stop that, run 'skep service rebalance --cancel'".into()));
                 }
             };
             listing.moves.retain(|task| task.reason == "rebalance");
@@ -97,16 +112,25 @@ impl Rebalance {
             }
         }
     }
+
+    async fn plan(
+        &self,
+        session: &Session,
+        service_ids: &[String],
+        dry_run: bool,
+    ) -> Result<RebalanceResponse, Failure> {
+        let (service_ids, leave_data_behind) = (service_ids.to_vec(), self.leave_data_behind);
+        let request = RebalanceRequest { service_ids, dry_run, leave_data_behind };
+        let reply = session.connection.moves().rebalance(session.connection.request(request)).await;
+        Ok(reply.map_err(Failure::call("spread the tasks evenly"))?.into_inner())
+    }
 }
 
-async fn plan(
-    session: &Session,
-    service_ids: &[String],
-    dry_run: bool,
-) -> Result<RebalanceResponse, Failure> {
-    let request = RebalanceRequest { service_ids: service_ids.to_vec(), dry_run };
-    let reply = session.connection.moves().rebalance(session.connection.request(request)).await;
-    Ok(reply.map_err(Failure::call("spread the tasks evenly"))?.into_inner())
+async fn cancel(mut session: Session, service_ids: Vec<String>) -> Result<(), Failure> {
+    let request = session.connection.request(CancelRebalanceRequest { service_ids });
+    let reply = session.connection.moves().cancel_rebalance(request).await;
+    let tasks = reply.map_err(Failure::call("cancel the rebalance"))?.into_inner().tasks;
+    session.output.line(format!("{} cancelled", counted(tasks as usize, "move")))
 }
 
 fn row(planned: &PlannedMove) -> Value {

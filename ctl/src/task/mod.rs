@@ -4,7 +4,7 @@ mod filter;
 mod history;
 mod list;
 mod names;
-mod query;
+pub mod query;
 
 use clap::Subcommand;
 use skep_proto::swarmkit::list_tasks_request::Filters;

@@ -37,7 +37,10 @@ use skep_store::Store;
 use self::run::{Orchestrator, RETRY_DELAY};
 pub use self::{
     blocked::predecessors,
-    moves::{MoveReport, MoveWait, MovingTask, mark, rebalance, rebalance_on_return},
+    moves::{
+        MoveReport, MoveWait, MovingTask, cancel, is_rebalanced, mark, rebalance,
+        rebalance_on_return,
+    },
     nodes::is_eligible,
     predict::{PredictedSlot, SlotChange, empty_slot_reason, predict},
     restart::NoRestartReason,

@@ -133,7 +133,7 @@ impl Orchestrator {
             Ok(outcome) => self.state.record(action, outcome, now),
             // The object itself is at fault; other actions continue.
             Err(error @ (UpdateError::Aborted(_) | UpdateError::Refused(Refusal::TooLarge))) => {
-                tracing::error!(?action, %error, "task write failed; retrying the service");
+                tracing::error!(failing = "orchestration", ?action, %error, "task write failed; retrying the service");
                 if let Some(service) = action.service() {
                     self.state.wake_at(now.after(SERVICE_RETRY_DELAY), Wake::Service(service));
                 }

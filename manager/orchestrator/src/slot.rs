@@ -90,6 +90,12 @@ impl<'a> SlotState<'a> {
     /// Reconciles the slot: replaces failed and displaced tasks, starts tasks that are due, and stops replaced ones.
     /// For a global service it also creates the missing task, or stops one that should not be there.
     pub(super) fn reconcile(&self, rng: &mut dyn RngCore) -> Decision {
+        // First, or the new task of the move could still replace the old one.
+        if self.has_withdrawn_move() {
+            let mut decision = self.give_up_move();
+            decision.again(self.now.into());
+            return decision;
+        }
         let mut decision = Decision::default();
         for task in self.outdated.iter().filter(|t| t.desired_state < TaskState::Remove as i32) {
             decision.desire(task, TaskState::Remove);

@@ -3,20 +3,26 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use skep_ca::Clock;
-use skep_objects::names;
-use skep_orchestrator::{mark, rebalance};
+use skep_diagnosis::finding::shortened;
+use skep_objects::{
+    names,
+    service::{is_global, is_job},
+};
+use skep_orchestrator::{cancel, is_rebalanced, mark, rebalance};
 use skep_proto::{
-    ids::ServiceId,
+    ids::{ServiceId, TaskId},
+    local_data::needs_local_data,
     moves::{AtDeadline, DRAIN_LABEL, Drain},
     prost_types::Timestamp,
     skep::{
-        DeadlineAction, DrainRequest, DrainResponse, ListMovesRequest, ListMovesResponse,
-        PlannedMove, RebalanceRequest, RebalanceResponse, moves_server::Moves,
+        CancelRebalanceRequest, CancelRebalanceResponse, DeadlineAction, DrainRequest,
+        DrainResponse, ListMovesRequest, ListMovesResponse, PlannedMove, RebalanceRequest,
+        RebalanceResponse, moves_server::Moves,
     },
-    swarmkit::{Node, Service, node_spec::Availability},
+    swarmkit::{Node, Service, Task, node_spec::Availability},
 };
 use skep_raft_group::RaftGroup;
-use skep_store::{Store, Tables, Tx};
+use skep_store::{By, Store, Tables, Tx};
 use tonic::{Request, Response, Status};
 
 use super::listing::listing;
@@ -80,16 +86,21 @@ impl Moves for MovesService {
         &self,
         request: Request<RebalanceRequest>,
     ) -> Result<Response<RebalanceResponse>, Status> {
-        let RebalanceRequest { service_ids, dry_run } = request.into_inner();
+        let RebalanceRequest { service_ids, dry_run, leave_data_behind } = request.into_inner();
         at_most(service_ids.len())?;
         let now = self.clock.now();
         let planned = self.queries.run(move |view| {
-            let services = services(&view, &service_ids)?;
+            let stays = |id: &ServiceId| {
+                !leave_data_behind
+                    && view.get::<Service>(id).is_some_and(|own| has_data_to_leave(own))
+            };
+            let (staying, services): (Vec<_>, Vec<_>) =
+                services(&view, &service_ids)?.into_iter().partition(stays);
             let moves = rebalance(&view, &services, now);
             let response = RebalanceResponse {
                 moves: moves.iter().take(MOVES_LISTED_MAX).map(|m| told(&view, m)).collect(),
                 moves_total: moves.len() as u64,
-                notes: notes(&view, &services),
+                notes: notes(&view, &services, &staying),
             };
             Ok((moves, response))
         });
@@ -101,6 +112,28 @@ impl Moves for MovesService {
             }
         }
         Ok(Response::new(response))
+    }
+
+    async fn cancel_rebalance(
+        &self,
+        request: Request<CancelRebalanceRequest>,
+    ) -> Result<Response<CancelRebalanceResponse>, Status> {
+        let CancelRebalanceRequest { service_ids } = request.into_inner();
+        at_most(service_ids.len())?;
+        let marked = self.queries.run(move |view| {
+            let services = services(&view, &service_ids)?;
+            let tasks = services.iter().flat_map(|id| view.find::<Task>(By::Service(*id)));
+            Ok(tasks
+                .filter(|task| is_rebalanced(task))
+                .filter_map(|task| task.id.parse().ok())
+                .collect())
+        });
+        let marked: Vec<TaskId> = marked.await?.into_inner();
+        let write = |tx: &mut Tx, id: &_| cancel(tx, id).map_err(ControlError::from);
+        for result in self.store.batch_of_any_size(&marked, write).await {
+            result.map_err(ControlError::from)?;
+        }
+        Ok(Response::new(CancelRebalanceResponse { tasks: marked.len() as u64 }))
     }
 
     async fn list_moves(
@@ -158,25 +191,25 @@ fn services(tables: &Tables, ids: &[String]) -> Result<Vec<ServiceId>, ControlEr
     Ok(named.into_iter().collect())
 }
 
-/// The services that were left alone because of an update.
-fn notes(tables: &Tables, services: &[ServiceId]) -> Vec<String> {
-    let services = services.iter().filter_map(|id| tables.get::<Service>(id));
-    let updated = services.filter(|service| skep_orchestrator::is_being_updated(service));
-    let names: Vec<&str> = updated.map(|service| names::service(service)).collect();
-    match names.len() {
-        0 => Vec::new(),
-        1..=5 => {
-            vec![format!(
-                "left alone, because an update is in progress or paused: {}",
-                names.join(", ")
-            )]
-        }
-        count => {
-            vec![format!(
-                "{count} services are left alone, because an update is in progress or paused"
-            )]
-        }
-    }
+/// Whether the service has tasks that could move, and would leave their data behind.
+fn has_data_to_leave(service: &Service) -> bool {
+    !is_global(service) && !is_job(service) && needs_local_data(service)
+}
+
+/// The services that were left alone: those of `asked` that are being updated, and those `with_data`.
+fn notes(tables: &Tables, asked: &[ServiceId], with_data: &[ServiceId]) -> Vec<String> {
+    let note = |ids: &[ServiceId], applies: fn(&Service) -> bool, reason: &str| {
+        let services = ids
+            .iter()
+            .filter_map(|id| tables.get::<Service>(id))
+            .filter(|service| applies(service));
+        let names: Vec<&str> = services.map(|service| names::service(service)).collect();
+        (!names.is_empty()).then(|| format!("left alone, because {reason}: {}", shortened(&names)))
+    };
+    let updated =
+        note(asked, skep_orchestrator::is_being_updated, "an update is in progress or paused");
+    let reason = "a local volume or bind mount would stay behind (--leave-data-behind moves them)";
+    updated.into_iter().chain(note(with_data, |_| true, reason)).collect()
 }
 
 fn told(tables: &Tables, planned: &skep_scheduler::rebalance::PlannedMove) -> PlannedMove {

@@ -19,7 +19,7 @@ pub(super) mod write;
 pub(super) use self::slot::updated_at;
 pub use self::{
     policy::MoveWait,
-    rebalance::{mark, rebalance},
+    rebalance::{cancel, is_rebalanced, mark, rebalance},
     returns::rebalance_on_return,
     status::{MoveReport, MovingTask},
 };

@@ -4,8 +4,8 @@ use std::{sync::Arc, time::SystemTime};
 
 use skep_objects::task::is_alive;
 use skep_proto::{
-    ids::ServiceId,
-    moves::{MOVE_LABEL, MoveReason, TaskMove},
+    ids::{ServiceId, TaskId},
+    moves::{MOVE_CANCELLED_LABEL, MOVE_LABEL, MoveReason, TaskMove},
     swarmkit::{Service, Task},
 };
 use skep_scheduler::rebalance::PlannedMove;
@@ -36,6 +36,24 @@ pub fn mark(tx: &mut Tx, planned: &PlannedMove) -> Result<(), StoreError> {
     tx.modify::<Task>(&planned.task, |task| {
         let labels = &mut task.annotations.get_or_insert_default().labels;
         labels.insert(MOVE_LABEL.to_owned(), value);
+    })
+    .map(drop)
+}
+
+/// Whether the task is to move for an even distribution.
+pub fn is_rebalanced(task: &Task) -> bool {
+    is_alive(task)
+        && TaskMove::planned(task).is_some_and(|planned| planned.reason == MoveReason::Rebalance)
+}
+
+/// Cancels the move of a marked task, unless it has been stopped already.
+pub fn cancel(tx: &mut Tx, id: &TaskId) -> Result<(), StoreError> {
+    if !tx.get::<Task>(id).is_some_and(|task| is_rebalanced(task)) {
+        return Ok(());
+    }
+    tx.modify::<Task>(id, |task| {
+        let labels = &mut task.annotations.get_or_insert_default().labels;
+        labels.insert(MOVE_CANCELLED_LABEL.to_owned(), String::new());
     })
     .map(drop)
 }

@@ -10,6 +10,7 @@ use skep_ca::Clock;
 use skep_objects::service::rebalances_on_return;
 use skep_proto::{
     ids::{NodeId, ServiceId},
+    local_data::needs_local_data,
     swarmkit::{Node, Service},
 };
 use skep_scheduler::placement::node_accepts_tasks;
@@ -105,6 +106,7 @@ async fn spread_evenly(store: &Store, now: SystemTime) {
     let view = store.view();
     let labelled = |service: &&Arc<Service>| {
         service.spec.as_ref().is_some_and(|spec| rebalances_on_return(spec) == Ok(true))
+            && !needs_local_data(service)
     };
     let services: Vec<ServiceId> =
         view.all::<Service>().filter(labelled).filter_map(|s| s.id.parse().ok()).collect();

@@ -9,7 +9,7 @@ use skep_objects::{
 };
 use skep_proto::{
     ids::NodeId,
-    moves::{Drain, MOVE_LABEL, MOVED_LABEL, MoveReason, TaskMove},
+    moves::{Drain, MOVE_CANCELLED_LABEL, MOVE_LABEL, MOVED_LABEL, MoveReason, TaskMove},
     swarmkit::{Task, TaskState},
 };
 use skep_store::Tables;
@@ -61,7 +61,7 @@ impl<'a> SlotMove<'a> {
             (Some((old, planned)), Some(new)) => {
                 let overdue = UnixMicros::created(new).after(START_WAIT) <= now;
                 let placed = state(new) > TaskState::Pending as i32;
-                match placed || (!overdue && is_called_for(tables, old, &planned)) {
+                match (placed || !overdue) && is_called_for(tables, old, &planned) {
                     true => SlotMove::Begun { from: planned.from, new },
                     false => SlotMove::Failed,
                 }
@@ -98,8 +98,12 @@ fn is_called_for(tables: &Tables, old: &Task, planned: &TaskMove) -> bool {
     let node = node_of(old, tables);
     match planned.reason {
         MoveReason::Drain => is_unavailable(node) || node.is_some_and(|n| Drain::of(n).is_some()),
-        MoveReason::Rebalance => true,
+        MoveReason::Rebalance => !is_cancelled(old),
     }
+}
+
+fn is_cancelled(task: &Task) -> bool {
+    task.annotations.as_ref().is_some_and(|own| own.labels.contains_key(MOVE_CANCELLED_LABEL))
 }
 
 /// When the task was changed last.
@@ -141,18 +145,34 @@ impl SlotState<'_> {
         decision
     }
 
-    /// Gives up a move: the task stays, and a new one that no worker has is deleted.
-    pub(super) fn give_up_move(&self) -> Decision {
+    /// Whether a task still runs whose move nobody wants any more.
+    pub(crate) fn has_withdrawn_move(&self) -> bool {
+        self.tasks.iter().any(|task| {
+            TaskMove::planned(task).is_some_and(|planned| {
+                is_alive(task) && !is_called_for(self.tables, task, &planned)
+            })
+        })
+    }
+
+    /// Gives up a move: the task stays, and the new one is deleted or stopped.
+    pub(crate) fn give_up_move(&self) -> Decision {
         let wanted = self.wanted();
         let mut decision = Decision::default();
-        let new = wanted.iter().find(|task| is_new(task));
-        if new.is_some_and(|new| state(new) > TaskState::Pending as i32) {
-            return Decision { in_progress: true, ..decision };
-        }
         let old = wanted.iter().find(|task| TaskMove::planned(task).is_some());
-        if let Some(old) = old {
-            decision.changes.extend(id(old).map(|id| Change::Label(id, MOVE_LABEL, None)));
-            decision.changes.extend(new.and_then(|new| id(new)).map(Change::Delete));
+        let Some((old, old_id)) = old.and_then(|old| Some((old, id(old)?))) else {
+            return decision;
+        };
+        match wanted.iter().find(|task| is_new(task)) {
+            Some(new) if state(new) <= TaskState::Pending as i32 => {
+                decision.changes.extend(id(new).map(Change::Delete))
+            }
+            Some(new) if self.has_withdrawn_move() => decision.desire(new, TaskState::Shutdown),
+            Some(_) => return Decision { in_progress: true, ..decision },
+            None => {}
+        }
+        decision.changes.push(Change::Label(old_id, MOVE_LABEL, None));
+        if is_cancelled(old) {
+            decision.changes.push(Change::Label(old_id, MOVE_CANCELLED_LABEL, None));
         }
         decision
     }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use skep_objects::{
     service::{is_global, is_job},
-    task::{is_alive, state},
+    task::{ended_by_itself, is_alive, state},
 };
 use skep_proto::{
     ids::ServiceId,
@@ -111,6 +111,7 @@ fn progress(task: &Task) -> String {
 
 /// Why the newest task of the slot, which was to replace the present one, has failed.
 fn failure(tasks: &[&Arc<Task>]) -> Option<String> {
-    let last = tasks.last().filter(|last| !is_alive(last) && TaskMove::made(last).is_some())?;
+    let last =
+        tasks.last().filter(|last| ended_by_itself(last) && TaskMove::made(last).is_some())?;
     Some(last.status.as_ref().map(|status| status.err.clone()).unwrap_or_default())
 }

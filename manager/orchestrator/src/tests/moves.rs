@@ -138,14 +138,14 @@ async fn no_more_tasks_of_a_node_move_at_a_time_than_was_asked_for() {
     world.pass(seconds(20)).await;
     let tasks: usize = services.iter().map(|service| world.wanted(*service).len()).sum();
     assert_eq!(tasks, 8 + 3);
-    // Somebody wants the node back: what has begun goes on.
+    // Somebody wants the node back: its tasks stay.
     world.set_availability("n1", Availability::Active).await;
     world.images.clear();
     world.pass(seconds(60)).await;
     let count = |world: &World, node: &str| {
         services.iter().filter(|service| world.nodes(**service) == node).count()
     };
-    assert_eq!((count(&world, "n1"), count(&world, "n2")), (1, 7));
+    assert_eq!((count(&world, "n1"), count(&world, "n2")), (4, 4));
 }
 
 #[tokio::test]
@@ -251,4 +251,43 @@ async fn a_labelled_service_is_spread_again_when_a_node_has_come_back_to_stay() 
         ("n1 n1 n2 n2".into(), "n1 n1 n1 n1".into())
     );
     returns.abort();
+}
+
+#[tokio::test]
+async fn a_drain_that_gives_up_restarts_nothing() {
+    for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
+        let (mut world, web) = up(1, with_update(1, 1, order)).await;
+        let before = world.running(web)[0].id.clone();
+        let deadline = Some((world.clock.now() + seconds(3)).into());
+        world
+            .empty("n1", Drain { deadline, at_deadline: AtDeadline::Activate, max_parallel: None })
+            .await;
+        world.pass(seconds(30)).await;
+        assert_eq!(availability(&world, "n1"), Availability::Active);
+        let wanted: Vec<_> = world.wanted(web).iter().map(|task| task.id.clone()).collect();
+        assert_eq!(wanted, [before], "{order:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_cancelled_rebalance_leaves_running_tasks_where_they_are() {
+    let (mut world, web) = up(1, with_update(4, 1, UpdateOrder::StartFirst)).await;
+    let ids =
+        |world: &World| world.wanted(web).iter().map(|task| task.id.clone()).collect::<Vec<_>>();
+    let before = ids(&world);
+    world.add_node("n2").await;
+    world.images.insert("v1".into(), Image::NeverStarts);
+    assert_eq!(world.rebalance(&[web]).await, 2);
+    world.pass(seconds(5)).await;
+    assert_eq!(world.wanted(web).len(), 5);
+    world
+        .write(|tx| before.iter().try_for_each(|id| crate::cancel(tx, &id.parse().unwrap())))
+        .await;
+    world.images.clear();
+    world.pass(seconds(60)).await;
+    assert_eq!(ids(&world), before);
+
+    assert_eq!(world.rebalance(&[web]).await, 2);
+    world.pass(seconds(60)).await;
+    assert_eq!(world.nodes(web), "n1 n1 n2 n2");
 }

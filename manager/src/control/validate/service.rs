@@ -1,7 +1,10 @@
 //! Services.
 
-use skep_objects::service::{SPEC_BYTES_MAX, lost_after, max_unavailable, rebalances_on_return};
+use skep_objects::service::{
+    SPEC_BYTES_MAX, local_data_error, lost_after, max_unavailable, rebalances_on_return,
+};
 use skep_proto::{
+    local_data::LOCAL_DATA_LABEL,
     lost_nodes::LOST_AFTER_LABEL,
     moves::{MAX_UNAVAILABLE_LABEL, REBALANCE_LABEL},
     swarmkit::{ServiceSpec, service_spec::Mode},
@@ -38,6 +41,7 @@ fn labels(spec: &ServiceSpec) -> Checked {
         (LOST_AFTER_LABEL, lost_after(spec).err()),
         (MAX_UNAVAILABLE_LABEL, max_unavailable(spec).err()),
         (REBALANCE_LABEL, rebalances_on_return(spec).err()),
+        (LOCAL_DATA_LABEL, local_data_error(spec)),
     ];
     match wrong.into_iter().find_map(|(label, why)| Some((label, why?))) {
         Some((label, why)) => refuse(format!("label {label}: {why}")),

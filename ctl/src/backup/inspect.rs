@@ -46,7 +46,17 @@ impl Verify {
     pub fn run(self) -> Result<(), Failure> {
         let unusable = |error| self.backup.unusable(error);
         let (facts, content) = self.backup.open()?.into_content().map_err(unusable)?;
-        skep_backup::decode(&facts, &content).map_err(unusable)?;
+        let objects = skep_backup::decode(&facts, &content).map_err(unusable)?;
+        if objects
+            .clusters
+            .iter()
+            .filter_map(|cluster| cluster.root_ca.as_ref())
+            .any(|root| root.ca_key.is_empty())
+        {
+            eprintln!(
+                "Warning: an external CA signs this swarm's certificates, so only single objects can be restored from this backup"
+            );
+        }
         Output::stdout().line(format!("Complete: {}", summary(&facts)))
     }
 }

@@ -8,7 +8,10 @@ use skep_proto::skep::{BackupFacts, RestoreBackupRequest, RestoreOptions};
 use tonic::Request;
 
 use super::{BackupFile, inspect::summary, selected, selector::Selector};
-use crate::{errors::Failure, session::Session};
+use crate::{
+    errors::{Failure, one_line},
+    session::Session,
+};
 
 /// Content in a message: few messages, and below the most that the daemon takes.
 const PART_BYTES: usize = 1 << 20;
@@ -22,7 +25,10 @@ const PART_BYTES: usize = 1 << 20;
   skep backup restore swarm.backup
   skep backup restore --only service/web --with-missing swarm.backup")]
 pub struct Restore {
-    /// Restore the swarm although managers of it still run; they are told to join the restored one
+    /// Prove that the backup restores, in a temporary folder of the daemon; contacts nobody and changes nothing
+    #[arg(long, conflicts_with_all = ["only", "force", "advertise_addr", "availability"])]
+    rehearse: bool,
+    /// Restore the swarm although managers of it still run; they keep their own state until you stop them
     #[arg(long, conflicts_with = "only")]
     force: bool,
     /// Address that other nodes use to reach this one [default: that of skepd]
@@ -77,11 +83,34 @@ impl Restore {
             (!part.is_empty()).then_some(RestoreBackupRequest { options: None, content: part })
         });
         let request = Request::new(stream::iter(iter::once(first).chain(parts)));
+        if self.rehearse {
+            let reply = session.connection.restore().rehearse_restore(request).await;
+            reply.map_err(Failure::call("rehearse the restore"))?;
+            session
+                .output
+                .line(format!("The backup restores: {}. Nothing was changed.", summary(&facts)))?;
+            return session
+                .output
+                .line(format!("Workers would look for a manager at {}.", addresses(&facts)));
+        }
         let reply = session.connection.restore().restore_backup(request).await;
         let restored = reply.map_err(Failure::call("restore the swarm"))?.into_inner();
         session.output.line(format!("Restored {}.", summary(&facts)))?;
+        let addr = session.connection.status().await?.advertise_addr;
+        let has_others =
+            facts.objects.get("node").is_some_and(|nodes| *nodes > facts.managers.len() as u64);
+        if has_others && facts.managers.iter().all(|manager| manager.addr != addr) {
+            eprintln!(
+                "Warning: workers on other machines look for a manager at {}, and this one is at {addr}. Start a manager at one of those addresses, or let the workers leave and join again.",
+                one_line(&addresses(&facts))
+            );
+        }
         next_steps(&facts, &restored.node_id).iter().try_for_each(|line| session.output.line(line))
     }
+}
+
+fn addresses(facts: &BackupFacts) -> String {
+    facts.managers.iter().map(|manager| manager.addr.as_str()).collect::<Vec<_>>().join(", ")
 }
 
 /// What is left to do.
@@ -93,7 +122,17 @@ fn next_steps(facts: &BackupFacts, own: &str) -> Vec<String> {
         );
     }
     let former: Vec<&str> = facts.managers.iter().map(|manager| manager.node_id.as_str()).collect();
-    lines.push(format!("Remove the former managers: skep node rm --force {}", former.join(" ")));
-    lines.push("Add new ones with the command that 'skep swarm join-token manager' prints.".into());
+    lines.push(
+        "Add the other managers with the command that 'skep swarm join-token manager' prints."
+            .into(),
+    );
+    lines.push("A machine that has not joined again becomes a worker in the next step, and stops its node.role==manager tasks.".into());
+    lines.push(format!(
+        "Then remove the former managers: skep node rm --force {}",
+        former.join(" ")
+    ));
+    lines.push(
+        "In a minute, run 'skep doctor': it names the nodes that cannot come back, and why.".into(),
+    );
     lines
 }

@@ -75,6 +75,20 @@ pub enum RaftGroupError {
     Failed(String),
 }
 
+/// What runs at the address of a manager from before a restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FormerManager {
+    /// Nothing that answers.
+    Absent,
+    /// A member of this group.
+    Member,
+    /// A manager of another group with the same cluster ID.
+    Separate {
+        /// Whether that group has a leader.
+        has_leader: bool,
+    },
+}
+
 /// The raft group.
 #[async_trait]
 pub trait RaftGroup: Send + Sync + 'static {
@@ -96,9 +110,8 @@ pub trait RaftGroup: Send + Sync + 'static {
     async fn read_barrier(&self) -> Result<(), RaftGroupError>;
     /// Whether all members are managers of our own kind; asks each of them, so one that cannot be reached is an error.
     async fn check_all_ours(&self) -> Result<(), RaftGroupError>;
-    /// Tells the manager at this address that the swarm was restored from a backup without it. Succeeds too if another
-    /// manager is there by now.
-    async fn tell_removed(&self, raft_id: u64, addr: &str) -> Result<(), RaftGroupError>;
+    /// Tells the manager at this address that the swarm was restored from a backup, and returns what runs there.
+    async fn announce_restore(&self, addr: &str) -> FormerManager;
     /// Resolves at each change of membership or reachability.
     async fn changed(&self);
 }

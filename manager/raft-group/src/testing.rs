@@ -152,9 +152,8 @@ impl RaftGroup for TestGroup {
         }
     }
 
-    async fn tell_removed(&self, raft_id: u64, addr: &str) -> Result<(), RaftGroupError> {
-        self.state.lock().asked.push(format!("tell {raft_id} at {addr}"));
-        Ok(())
+    async fn announce_restore(&self, _: &str) -> crate::FormerManager {
+        crate::FormerManager::Absent
     }
 
     async fn changed(&self) {

@@ -1,18 +1,23 @@
-//! Managers from before a restore. If some of them come back they could elect a leader, and there would be two swarms of one
-//! name. So the leader of the restored swarm tells each of them that it was removed, until all of them know.
+//! Managers from before a restore. If some still run, there are two swarms with one ID, and only the operator knows which
+//! one counts. So the leader of the restored swarm keeps looking for them, both sides report each other, and neither
+//! changes the other.
 //!
 //! Their list is a label of the cluster object, so that it survives a change of the leader.
 
 use std::{sync::Arc, time::Duration};
 
-use skep_agent::Remotes;
+use futures::future::join_all;
+use skep_dispatcher::DispatcherService;
 use skep_objects::cluster;
 use skep_proto::{
-    skep::{TellRemovedRequest, TellRemovedResponse, former_members_server::FormerMembers},
-    swarmkit::{Cluster, Peer, RaftMember, WeightedPeer},
+    skep::{
+        AnnounceRestoreRequest, AnnounceRestoreResponse, ManagerPeer, TellRemovedRequest,
+        TellRemovedResponse, former_members_server::FormerMembers,
+    },
+    swarmkit::{Cluster, RaftMember},
 };
 use skep_raft::NodeHandle;
-use skep_raft_group::RaftGroup;
+use skep_raft_group::{FormerManager, RaftGroup};
 use skep_store::{Store, StoreError, UpdateError};
 use tonic::{Request, Response, Status};
 use tracing::{debug, info, warn};
@@ -20,8 +25,8 @@ use tracing::{debug, info, warn};
 /// The label: `RAFT-ID@HOST:PORT`, separated by spaces.
 pub const LABEL: &str = "skep.former-managers";
 
-/// Pause between two rounds. A lost manager may come back after years.
-const ROUND_PAUSE: Duration = Duration::from_secs(10);
+/// Delay between two rounds. They never end: a lost manager may come back after years.
+const ROUND_DELAY: Duration = Duration::from_secs(3);
 
 /// A member of the raft group from before a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +44,7 @@ impl FormerMember {
     }
 }
 
-/// The former members that do not know yet that they were removed.
+/// The former members whose address no member has taken since.
 pub fn former_members(cluster: &Cluster) -> Vec<FormerMember> {
     let annotations = cluster.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
     let label = annotations.and_then(|annotations| annotations.labels.get(LABEL));
@@ -63,19 +68,28 @@ pub fn set_former_members(cluster: &mut Cluster, members: &[FormerMember]) {
     annotations.labels.insert(LABEL.to_owned(), label);
 }
 
-/// Tells former members that they were removed. Runs on the leader; never returns.
-pub async fn run(store: Store, group: Arc<dyn RaftGroup>) {
+/// Looks for former members. Runs on the leader; never returns.
+pub async fn run(store: Store, group: Arc<dyn RaftGroup>, dispatcher: DispatcherService) {
     loop {
-        let members = cluster::get(&store.view()).map(|cluster| former_members(cluster));
-        for member in members.unwrap_or_default() {
-            match group.tell_removed(member.raft_id, &member.addr).await {
-                Ok(()) => forget(&store, &member).await,
-                Err(error) => {
-                    debug!(addr = %member.addr, %error, "a former manager does not answer")
-                }
+        let members =
+            cluster::get(&store.view()).map(|cluster| former_members(cluster)).unwrap_or_default();
+        let found =
+            join_all(members.iter().map(|member| group.announce_restore(&member.addr))).await;
+        dispatcher
+            .set_duplicate_swarm(found.contains(&FormerManager::Separate { has_leader: true }));
+        for (member, found) in members.iter().zip(found) {
+            match found {
+                FormerManager::Absent => {}
+                FormerManager::Member => forget(&store, member).await,
+                FormerManager::Separate { has_leader } => warn!(
+                    failing = "duplicate-swarm",
+                    subject = member.addr,
+                    has_leader,
+                    "this swarm was restored from a backup, and a manager of the original one still runs"
+                ),
             }
         }
-        tokio::time::sleep(ROUND_PAUSE).await;
+        tokio::time::sleep(ROUND_DELAY).await;
     }
 }
 
@@ -90,54 +104,58 @@ async fn forget(store: &Store, member: &FormerMember) {
     });
     let forgotten: Result<(), UpdateError<StoreError>> = forgotten.await;
     match forgotten {
-        Ok(()) => info!(addr = %member.addr, "a former manager is no second swarm any more"),
-        Err(error) => debug!(%error, "a former manager will be told again"),
+        Ok(()) => info!(addr = %member.addr, "a member has the address of a former manager"),
+        Err(error) => debug!(%error, "forgetting a former manager failed; retrying"),
     }
 }
 
-/// `skep.v1.FormerMembers`: takes the word of a restored swarm.
+/// `skep.v1.FormerMembers`: reports that a restored copy of this swarm runs.
 #[derive(Clone)]
 pub struct FormerMembersService {
     raft: NodeHandle,
-    remotes: Arc<Remotes>,
 }
 
 impl FormerMembersService {
-    /// For this manager; `remotes` are those by which its node joins again.
-    pub fn new(raft: NodeHandle, remotes: Arc<Remotes>) -> FormerMembersService {
-        FormerMembersService { raft, remotes }
+    /// For this manager.
+    pub fn new(raft: NodeHandle) -> FormerMembersService {
+        FormerMembersService { raft }
+    }
+
+    fn receive(&self, managers: &[ManagerPeer]) -> AnnounceRestoreResponse {
+        let status = self.raft.status();
+        let is_member =
+            managers.iter().any(|manager| status.members.by_node(&manager.node_id).is_some());
+        if !is_member {
+            let subject = managers.first().map_or("", |manager| &manager.addr);
+            warn!(
+                failing = "duplicate-swarm",
+                subject, "a copy of this swarm was restored from a backup, and runs beside it"
+            );
+        }
+        AnnounceRestoreResponse { is_member, has_leader: status.leader.is_some() }
     }
 }
 
 #[tonic::async_trait]
 impl FormerMembers for FormerMembersService {
+    async fn announce_restore(
+        &self,
+        request: Request<AnnounceRestoreRequest>,
+    ) -> Result<Response<AnnounceRestoreResponse>, Status> {
+        Ok(Response::new(self.receive(&request.get_ref().managers)))
+    }
+
     async fn tell_removed(
         &self,
         request: Request<TellRemovedRequest>,
     ) -> Result<Response<TellRemovedResponse>, Status> {
-        let TellRemovedRequest { raft_id, managers } = request.into_inner();
-        if raft_id != self.raft.own().0 || managers.is_empty() {
-            return Ok(Response::new(TellRemovedResponse { removed: false }));
+        // After an answer the caller would not call again, and the report would end.
+        match self.receive(&request.get_ref().managers).is_member {
+            true => Ok(Response::new(TellRemovedResponse { removed: false })),
+            false => Err(Status::failed_precondition(
+                "only an operator takes this manager out of its swarm",
+            )),
         }
-        warn!(
-            managers = ?managers.iter().map(|manager| &manager.addr).collect::<Vec<_>>(),
-            "the swarm was restored from a backup without this manager, which joins it now"
-        );
-        let peers: Vec<_> = managers
-            .into_iter()
-            .map(|manager| WeightedPeer {
-                peer: Some(Peer { node_id: manager.node_id, addr: manager.addr }),
-                weight: skep_agent::remotes::OBSERVED_WEIGHT,
-            })
-            .collect();
-        self.raft.report_removed();
-        let (stopped, remotes) = (self.raft.stopped(), self.remotes.clone());
-        // Until the raft node has stopped, the node's own agent is told the old managers.
-        tokio::spawn(async move {
-            stopped.await;
-            remotes.replace(&peers);
-        });
-        Ok(Response::new(TellRemovedResponse { removed: true }))
     }
 }
 

@@ -4,6 +4,11 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
 
+/// The default of `--backup-every`.
+pub const EVERY_DEFAULT: Duration = Duration::from_secs(3600);
+/// The default of `--backup-keep`.
+pub const KEEP_DEFAULT: u32 = 48;
+
 /// Options of backups at regular times.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Backups")]
@@ -25,7 +30,7 @@ pub struct BackupOptions {
         long,
         env = "SKEP_BACKUP_KEEP",
         value_name = "NUMBER",
-        default_value_t = 48,
+        default_value_t = KEEP_DEFAULT,
         value_parser = clap::value_parser!(u32).range(1..)
     )]
     pub backup_keep: u32,

@@ -1,15 +1,18 @@
-//! `skep.v1.Restore`: receives a backup for a daemon that is in no swarm.
+//! `skep.v1.Restore`: receives a backup, to restore it or to rehearse that.
 
-use bytes::BytesMut;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
 use skep_backup::CONTENT_BYTES_MAX;
 use skep_proto::skep::{
-    RestoreBackupRequest, RestoreBackupResponse, RestoreOptions, restore_server::Restore,
+    BackupFacts, RehearseRestoreResponse, RestoreBackupRequest, RestoreBackupResponse,
+    RestoreOptions, restore_server::Restore,
 };
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
     daemon::{self, Daemon, DaemonError, RestoreRequest, State},
-    node::RestorePlan,
+    node::{RestorePlan, rehearse},
 };
 
 /// Memory that is reserved before the content has shown to be that long.
@@ -18,12 +21,13 @@ const RESERVED_BYTES_MAX: u64 = 256 << 20;
 /// The service of one daemon.
 pub struct RestoreService {
     daemon: Daemon,
+    rehearsal: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl RestoreService {
     /// For one daemon.
     pub fn new(daemon: Daemon) -> RestoreService {
-        RestoreService { daemon }
+        RestoreService { daemon, rehearsal: Arc::default() }
     }
 }
 
@@ -45,32 +49,11 @@ impl Restore for RestoreService {
                 )),
             });
         }
-        let mut parts = request.into_inner();
-        let first = parts.message().await?.and_then(|first| first.options);
-        let Some(RestoreOptions { facts: Some(facts), force, advertise_addr, availability }) =
-            first
-        else {
-            return Err(Status::invalid_argument("the first message has no facts of a backup"));
-        };
+        let (RestoreOptions { force, advertise_addr, availability, .. }, facts, content) =
+            receive(request).await?;
         let advertise = daemon::advertise(&advertise_addr)?;
         let availability = daemon::availability(&availability)?;
-        let wrong_length =
-            || Status::invalid_argument("the content has another length than its facts say");
-        if facts.content_bytes > CONTENT_BYTES_MAX {
-            return Err(wrong_length());
-        }
-        let mut content =
-            BytesMut::with_capacity(facts.content_bytes.min(RESERVED_BYTES_MAX) as usize);
-        while let Some(part) = parts.message().await? {
-            if (content.len() + part.content.len()) as u64 > facts.content_bytes {
-                return Err(wrong_length());
-            }
-            content.extend_from_slice(&part.content);
-        }
-        if content.len() as u64 != facts.content_bytes {
-            return Err(wrong_length());
-        }
-        let plan = RestorePlan { facts, content: content.freeze(), force };
+        let plan = RestorePlan { facts, content, force };
         let request = RestoreRequest { advertise, availability, plan };
         let identity = self.daemon.restore(request).await?.identity();
         Ok(Response::new(RestoreBackupResponse {
@@ -78,4 +61,52 @@ impl Restore for RestoreService {
             cluster_id: identity.cluster_id.to_string(),
         }))
     }
+
+    async fn rehearse_restore(
+        &self,
+        request: Request<Streaming<RestoreBackupRequest>>,
+    ) -> Result<Response<RehearseRestoreResponse>, Status> {
+        let busy =
+            |_| Status::unavailable("another rehearsal is running; try again when it has ended");
+        let turn = self.rehearsal.clone().try_lock_owned().map_err(busy)?;
+        let (_, facts, content) = receive(request).await?;
+        let daemon = self.daemon.clone();
+        // A task of its own, which deletes its folder also if the caller is gone.
+        let rehearsing = tokio::spawn(async move {
+            let _turn = turn;
+            rehearse(facts, content, daemon.config()).await
+        });
+        rehearsing
+            .await
+            .map_err(|error| Status::internal(error.to_string()))?
+            .map_err(DaemonError::from)?;
+        Ok(Response::new(RehearseRestoreResponse {}))
+    }
+}
+
+/// Reads the options and the content.
+async fn receive(
+    request: Request<Streaming<RestoreBackupRequest>>,
+) -> Result<(RestoreOptions, BackupFacts, Bytes), Status> {
+    let mut parts = request.into_inner();
+    let mut options = parts.message().await?.and_then(|first| first.options).unwrap_or_default();
+    let Some(facts) = options.facts.take() else {
+        return Err(Status::invalid_argument("the first message has no facts of a backup"));
+    };
+    let wrong_length =
+        || Status::invalid_argument("the content has another length than its facts say");
+    if facts.content_bytes > CONTENT_BYTES_MAX {
+        return Err(wrong_length());
+    }
+    let mut content = BytesMut::with_capacity(facts.content_bytes.min(RESERVED_BYTES_MAX) as usize);
+    while let Some(part) = parts.message().await? {
+        if (content.len() + part.content.len()) as u64 > facts.content_bytes {
+            return Err(wrong_length());
+        }
+        content.extend_from_slice(&part.content);
+    }
+    if content.len() as u64 != facts.content_bytes {
+        return Err(wrong_length());
+    }
+    Ok((options, facts, content.freeze()))
 }

@@ -1,15 +1,16 @@
 //! Backups at regular times, written by the leader alone.
 //!
 //! What is due follows from the names of the files, so that a restart or another leader changes nothing. Managers can share a
-//! folder, also with other swarms.
+//! folder, also with other swarms. Files with a date in the future are ignored and kept: their clock or this one is wrong.
 
 use std::{
+    convert::Infallible,
     fs::{self, DirBuilder},
     io,
     os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
 use anyhow::Context as _;
@@ -28,6 +29,9 @@ use crate::{
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Pause after a backup that failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
+
+/// A backup that takes longer counts as failing: its folder may hang.
+const SLOW_AFTER: Duration = Duration::from_secs(120);
 
 const PREFIX: &str = "skep-";
 const SUFFIX: &str = ".backup";
@@ -91,11 +95,17 @@ impl Schedule {
     pub async fn run(self, daemon: Daemon, shutdown: CancellationToken) {
         let status = daemon.schedule_status().clone();
         status.update(|state| state.every = self.every);
+        let mut written = None;
         loop {
-            let pause = match self.write_if_due(&daemon, &status).await {
+            let result = tokio::select! {
+                result = self.write_if_due(&daemon, &status, &mut written) => result,
+                never = self.warn_while_slow() => match never {},
+                () = shutdown.cancelled() => return,
+            };
+            let pause = match result {
                 Ok(()) => CHECK_INTERVAL.min(self.every),
                 Err(error) => {
-                    warn!(error = %format!("{error:#}"), folder = %self.folder.display(), "the backup failed; it will be tried again");
+                    warn!(failing = "backup", error = %format!("{error:#}"), folder = %self.folder.display(), "the backup failed; it will be tried again");
                     status.update(|state| state.failures += 1);
                     RETRY_PAUSE.min(self.every)
                 }
@@ -107,20 +117,41 @@ impl Schedule {
         }
     }
 
-    async fn write_if_due(&self, daemon: &Daemon, status: &ScheduleStatus) -> anyhow::Result<()> {
+    async fn warn_while_slow(&self) -> Infallible {
+        tokio::time::sleep(SLOW_AFTER).await;
+        loop {
+            warn!(failing = "backup", folder = %self.folder.display(), "the backup does not finish");
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// `written` is when this process last wrote one, so that a clock that jumps cannot make it write more often.
+    async fn write_if_due(
+        &self,
+        daemon: &Daemon,
+        status: &ScheduleStatus,
+        written: &mut Option<Instant>,
+    ) -> anyhow::Result<()> {
         let State::Active(node) = daemon.state() else { return Ok(()) };
         let Some(manager) = node.manager() else { return Ok(()) };
         let cluster = node.identity().cluster_id.to_string();
-        let newest = self.blocking(move |schedule| schedule.newest(&cluster)).await?;
+        let now = SystemTime::now();
+        let newest =
+            self.blocking(move |schedule| Ok(schedule.files(&cluster, now)?.pop())).await?;
         status.update(|state| {
             state.newest = newest.as_ref().map(|file| file.time);
             state.newest_bytes = newest.as_ref().map_or(0, |file| file.bytes);
         });
-        let now = SystemTime::now();
-        if !manager.leads() || newest.is_some_and(|file| !is_due(file.time, now, self.every)) {
+        let is_early = written.is_some_and(|at| at.elapsed() < self.every);
+        if is_early
+            || !manager.leads()
+            || newest.is_some_and(|file| !is_due(file.time, now, self.every))
+        {
             return Ok(());
         }
+        let began = Instant::now();
         let file = self.write(&manager, node.identity().cluster_id.as_str(), now).await?;
+        *written = Some(began);
         status.update(|state| {
             state.newest = Some(file.time);
             state.newest_bytes = file.bytes;
@@ -141,7 +172,7 @@ impl Schedule {
         self.blocking(move |schedule| {
             let path = schedule.folder.join(name(&cluster, now));
             let bytes = schedule.save(capture, &path)?;
-            schedule.delete_old(&cluster)?;
+            schedule.delete_old(&cluster, now)?;
             Ok(BackupFile { path, time: now, bytes })
         })
         .await
@@ -169,12 +200,8 @@ impl Schedule {
         Ok(new.keep(passphrase)?.1)
     }
 
-    fn newest(&self, cluster: &str) -> anyhow::Result<Option<BackupFile>> {
-        Ok(self.files(cluster)?.pop())
-    }
-
-    fn delete_old(&self, cluster: &str) -> anyhow::Result<()> {
-        let files = self.files(cluster)?;
+    fn delete_old(&self, cluster: &str, now: SystemTime) -> anyhow::Result<()> {
+        let files = self.files(cluster, now)?;
         let surplus = files.len().saturating_sub(self.keep);
         for old in &files[..surplus] {
             match fs::remove_file(&old.path) {
@@ -189,8 +216,8 @@ impl Schedule {
         Ok(())
     }
 
-    /// The backups of this swarm that a schedule wrote, the oldest first. All others are left alone.
-    fn files(&self, cluster: &str) -> anyhow::Result<Vec<BackupFile>> {
+    /// The backups of this swarm that a schedule wrote until `now`, the oldest first. All others are left alone.
+    fn files(&self, cluster: &str, now: SystemTime) -> anyhow::Result<Vec<BackupFile>> {
         let listed = || format!("cannot list {}", self.folder.display());
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.folder).with_context(listed)? {
@@ -200,7 +227,7 @@ impl Schedule {
             };
             // It may just have been deleted.
             let Ok(found) = entry.metadata() else { continue };
-            if found.is_file() {
+            if found.is_file() && time <= now {
                 files.push(BackupFile { path: entry.path(), time, bytes: found.len() });
             }
         }
@@ -215,9 +242,9 @@ struct BackupFile {
     bytes: u64,
 }
 
-/// Whether the next backup is due. A file of the future, by a clock that was wrong, does not put it off for long.
+/// Whether the next backup is due.
 fn is_due(newest: SystemTime, now: SystemTime, every: Duration) -> bool {
-    let distance = now.duration_since(newest).unwrap_or_else(|error| error.duration());
+    let distance = now.duration_since(newest).unwrap_or_default();
     // Names have no fractions of a second.
     distance + Duration::from_millis(999) >= every
 }
@@ -263,29 +290,29 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_is_due_after_its_interval_whatever_the_clock_did() {
+    fn a_backup_is_due_after_its_interval() {
         let newest = at("2026-01-02T15:00:00Z");
-        for (now, due) in [
-            ("2026-01-02T15:59:00Z", false),
-            ("2026-01-02T16:00:00Z", true),
-            ("2026-01-02T14:59:00Z", false),
-            ("2026-01-01T15:00:00Z", true),
-        ] {
+        for (now, due) in [("2026-01-02T15:59:00Z", false), ("2026-01-02T16:00:00Z", true)] {
             assert_eq!(is_due(newest, at(now), HOUR), due, "{now}");
         }
     }
 
     #[test]
-    fn only_old_backups_of_this_swarm_are_deleted() {
+    fn only_old_backups_of_this_swarm_are_deleted_and_one_from_the_future_does_not_count() {
         let folder = tempfile::tempdir().unwrap();
         let schedule =
             Schedule { folder: folder.path().into(), every: HOUR, keep: 2, passphrase: None };
         let time = |hour: u64| at("2026-01-02T00:00:00Z") + HOUR * hour as u32;
         let mut names: Vec<String> = (1..=4).map(|hour| name("c1", time(hour))).collect();
-        let others = [name("c2", time(0)), "notes".to_owned(), "skep-c1-old.backup".to_owned()];
+        let others = [
+            name("c1", time(30)),
+            name("c2", time(0)),
+            "notes".to_owned(),
+            "skep-c1-old.backup".to_owned(),
+        ];
         names.extend(others.clone());
         names.iter().for_each(|name| fs::write(folder.path().join(name), "").unwrap());
-        schedule.delete_old("c1").unwrap();
+        schedule.delete_old("c1", time(4)).unwrap();
         let mut left: Vec<String> = fs::read_dir(folder.path())
             .unwrap()
             .map(|entry| entry.unwrap().file_name().into_string().unwrap())
@@ -294,6 +321,6 @@ mod tests {
         let mut expected = [&names[2..4], &others].concat();
         expected.sort();
         assert_eq!(left, expected);
-        assert_eq!(schedule.newest("c1").unwrap().unwrap().time, time(4));
+        assert_eq!(schedule.files("c1", time(4)).unwrap().pop().unwrap().time, time(4));
     }
 }

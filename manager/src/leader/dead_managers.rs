@@ -108,7 +108,7 @@ async fn demote(store: &Store, dead: &Voter) {
         // Its member is removed by the role manager.
         Ok(None) => {}
         Err(error) => {
-            warn!(node = dead.node_id, %error, "demoting a dead manager failed; retrying")
+            warn!(failing = "role-change", node = dead.node_id, %error, "demoting a dead manager failed; retrying")
         }
     }
 }

@@ -16,7 +16,7 @@ use skep_dispatcher::{DispatcherConfig, DispatcherMetrics, DispatcherService};
 use skep_objects::cluster;
 use skep_proto::{
     ids::{ClusterId, NodeId},
-    swarmkit::{Network, Node, NodeRole, node_spec, node_status},
+    swarmkit::{Cluster, Network, Node, NodeRole, node_spec, node_status},
 };
 use skep_raft_group::RaftGroup;
 use skep_store::{By, Store, StoreError, Tx, UpdateError};
@@ -94,7 +94,7 @@ pub async fn lead(context: LeaderContext) {
         () = roles::run(store.clone(), group.clone()) => {}
         () = dead_managers::run(store.clone(), group.clone()) => {}
         () = raft_timing::run(store.clone(), group.clone()) => {}
-        () = former_members::run(store.clone(), group) => {}
+        () = former_members::run(store.clone(), group, services.dispatcher.clone()) => {}
         () = skep_allocator::run(store.clone(), services.allocator.clone()) => {}
         () = keys::run(store.clone(), StdRng::from_os_rng()) => {}
         () = skep_orchestrator::run(store.clone(), cache, clock.clone(), StdRng::from_os_rng()) => {}
@@ -123,7 +123,7 @@ async fn bootstrap(context: &LeaderContext) {
                 tracing::debug!(%error, "writing the initial objects was refused; retrying");
             }
             Err(error) => {
-                error!(%error, "writing the initial objects failed; retrying")
+                error!(failing = "leader-start", %error, "writing the initial objects failed; retrying")
             }
         }
         tokio::time::sleep(BOOTSTRAP_RETRY).await;
@@ -152,6 +152,7 @@ fn write_missing(
         tx.create(defaults::founder(context.node_id, context.availability, port))?;
         wrote = true;
     }
+    wrote |= date_blacklist(tx)?;
     wrote |= keep_last_manager(tx, context)?;
     wrote |= give_up_lost_managers(tx, context)?;
     for network in defaults::predefined_networks(rng) {
@@ -163,6 +164,22 @@ fn write_missing(
         }
     }
     Ok(wrote)
+}
+
+/// Gives an expiry to blacklist entries that stock managers or version 0.1 wrote without one: see [`cluster::NEVER`].
+fn date_blacklist(tx: &mut Tx) -> Result<bool, StoreError> {
+    let is_undated = |cluster: &&Arc<Cluster>| {
+        cluster.blacklisted_certificates.values().any(|entry| entry.expiry.is_none())
+    };
+    let Some(mut dated) = cluster::get(tx).filter(is_undated).map(|found| Cluster::clone(found))
+    else {
+        return Ok(false);
+    };
+    for entry in dated.blacklisted_certificates.values_mut() {
+        entry.expiry.get_or_insert(cluster::NEVER);
+    }
+    tx.update(dated)?;
+    Ok(true)
 }
 
 /// The only member of the raft group must be a manager, even if it was being demoted before the others were lost.

@@ -44,13 +44,19 @@ pub async fn follow(
             }
             continue;
         }
-        match announce(raft, pool, &now, advertise).await {
+        let begins_to_lead = |status: &Arc<Status>| status.leads() && !now.leads();
+        let announced = tokio::select! {
+            announced = announce(raft, pool, &now, advertise) => announced,
+            // The others would forward the request to this manager's old address.
+            _ = status.wait_for(begins_to_lead) => continue,
+        };
+        match announced {
             Ok(()) => info!(addr = advertise, "advertised address updated in the raft group"),
             Err(error) => {
-                warn!(addr = advertise, %error, "updating the advertised address in the raft group failed; retrying");
+                warn!(failing = "manager-address", addr = advertise, %error, "updating the advertised address in the raft group failed; retrying");
             }
         }
-        tokio::time::sleep(RETRY_PAUSE).await;
+        let _ = tokio::time::timeout(RETRY_PAUSE, status.wait_for(begins_to_lead)).await;
     }
 }
 

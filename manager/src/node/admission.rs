@@ -14,6 +14,7 @@ use futures::{
     future::{BoxFuture, join_all},
 };
 use skep_api::{ChannelPool, ManagerKind, RaftPort, knows_learners, manager_kind};
+use skep_objects::cluster;
 use skep_proto::raftpb;
 use skep_raft::{Joined, Member, Membership, MembershipError, NodeHandle, RaftId, StepError};
 use skep_store::{Store, UpdateError};
@@ -24,6 +25,8 @@ use crate::leader::raft_timing::{is_fast, slow_down};
 /// How long a manager that does not know learners waits for them to get their votes. Short enough for a stock manager, which
 /// gives up after 25 s.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(10);
+
+const COMPACTION_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The raft node as other managers reach it.
 #[derive(Clone)]
@@ -41,7 +44,14 @@ impl Admission {
 
     /// Makes the group one that the manager at `addr` can be a member of.
     async fn prepare_group(&self, addr: &str) -> Result<(), MembershipError> {
-        if !is_fast(&self.store.view()) {
+        let (is_fast, had_undated) = {
+            let view = self.store.view();
+            let mut blacklist = cluster::get(&view)
+                .into_iter()
+                .flat_map(|own| own.blacklisted_certificates.values());
+            (is_fast(&view), blacklist.any(|entry| entry.expiry == Some(cluster::NEVER)))
+        };
+        if !is_fast && !had_undated {
             return Ok(());
         }
         match manager_kind(&self.pool, addr).await {
@@ -49,10 +59,32 @@ impl Admission {
             // One that cannot be reached is refused by the raft node, which calls it back as well.
             Ok(ManagerKind::Skep) | Err(_) => return Ok(()),
         }
+        if had_undated {
+            self.compact_log().await?;
+        }
+        if !is_fast {
+            return Ok(());
+        }
         slow_down(&self.store).await.map_err(|error| match error {
             UpdateError::Unknown => MembershipError::UnknownOutcome,
             UpdateError::Aborted(_) | UpdateError::Refused(_) => MembershipError::NotLeader,
         })
+    }
+
+    /// Drops the log, so that a joiner gets a snapshot. Old entries may have a blacklist that a stock manager cannot read: see
+    /// [`cluster::NEVER`].
+    async fn compact_log(&self) -> Result<(), MembershipError> {
+        let applied = self.raft.status().applied_index;
+        self.raft.take_snapshot().await;
+        let compacted = async {
+            // Watchers are not woken by log positions.
+            while self.raft.status().snapshot_index < applied {
+                tokio::time::sleep(COMPACTION_CHECK_INTERVAL).await;
+            }
+        };
+        tokio::time::timeout(SETTLE_TIME_MAX, compacted)
+            .await
+            .map_err(|_| MembershipError::TimedOut)
     }
 
     /// Whether the manager at `addr` can be a learner. A member that does not answer is no obstacle in a group that ticks fast:

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use skep_api::ChannelPool;
 use skep_ca::{Distrust, SecurityConfig};
 use skep_proto::{
-    skep::BackupFacts,
+    skep::{BackupFacts, DiagnosisReportRequest, diagnosis_client::DiagnosisClient},
     swarmkit::{ListClustersRequest, ListServicesRequest, Meta, RaftMember},
 };
 use tonic::Status;
@@ -19,7 +19,7 @@ use super::{NodeError, leader_control::leader_control};
 /// How long a manager may take to answer. Those that are gone often do not even refuse a connection.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Refuses if one of the backup's managers answers and has a leader, and says what the swarm has that is newer.
+/// Refuses if one of the backup's managers answers, and says what the swarm has that is newer.
 pub async fn refuse_if_alive(
     security: &SecurityConfig,
     facts: &BackupFacts,
@@ -28,9 +28,10 @@ pub async fn refuse_if_alive(
     let pool = ChannelPool::new(Arc::new(security.clone()));
     let answers = members.iter().map(|member| {
         let looking = tokio::time::timeout(ANSWER_TIME_MAX, newest_change(&pool, &member.addr));
-        async move { (&member.addr, looking.await) }
+        let alone = tokio::time::timeout(ANSWER_TIME_MAX, last_index(&pool, &member.addr));
+        async move { (&member.addr, tokio::join!(looking, alone)) }
     });
-    for (addr, answer) in join_all(answers).await {
+    for (addr, (answer, last_index)) in join_all(answers).await {
         let found = match answer {
             Ok(Ok(newest)) => newer(newest, facts),
             Ok(Err(status)) if Distrust::cause_of(&status).is_some() => {
@@ -38,12 +39,19 @@ pub async fn refuse_if_alive(
                  swarm"
                     .to_owned()
             }
-            // Without a leader it cannot answer.
-            Ok(Err(_)) | Err(_) => continue,
+            // Without a leader it can only report about itself.
+            Ok(Err(_)) | Err(_) => match last_index {
+                Ok(Some(index)) => format!(
+                    "it has no leader, its log reaches index {index}, and the backup index {}. To keep its state, run 'skep swarm \
+                     init --force-new-cluster' there",
+                    facts.raft_index
+                ),
+                Ok(None) | Err(_) => continue,
+            },
         };
         return Err(NodeError::Alive(format!(
-            "the manager at {addr} still runs: {found}. Stop the managers of the swarm first, or join them instead. With \
-             --force the swarm is restored nevertheless, and they are told to join it"
+            "the manager at {addr} still runs: {found}. To test the backup, use --rehearse. To replace the swarm, stop its managers first. \
+             With --force it is restored nevertheless, and there are two swarms until you stop them"
         )));
     }
     Ok(())
@@ -62,6 +70,14 @@ async fn newest_change(pool: &ChannelPool, addr: &str) -> Result<(u64, i64), Sta
         (index, updated_at.map_or(0, |time| time.seconds))
     });
     Ok(newest.max().unwrap_or_default())
+}
+
+/// The end of a manager's log.
+async fn last_index(pool: &ChannelPool, addr: &str) -> Option<u64> {
+    let report = DiagnosisClient::new(pool.get(addr).ok()?)
+        .get_report(DiagnosisReportRequest::default())
+        .await;
+    Some(report.ok()?.into_inner().raft?.last_index)
 }
 
 fn newer((index, changed_at): (u64, i64), facts: &BackupFacts) -> String {

@@ -19,7 +19,7 @@ use std::{
 };
 
 use futures::FutureExt as _;
-use skep_agent::Remotes;
+
 use skep_api::{
     ChannelPool, Gateway,
     raft_transport::{Refusal, RefusalReason},
@@ -68,8 +68,6 @@ pub struct ManagerConfig {
     pub advertise: String,
     /// Whether a founder is offered tasks.
     pub availability: skep_proto::swarmkit::node_spec::Availability,
-    /// The managers that the node knows.
-    pub remotes: Arc<Remotes>,
 }
 
 /// How a manager starts.
@@ -175,7 +173,6 @@ impl Manager {
             remote,
             advertise,
             availability,
-            remotes,
         } = config;
         let node_id = security.identity().node_id;
         let state_dir = raft_dir.parent().unwrap_or(&raft_dir).to_owned();
@@ -188,7 +185,7 @@ impl Manager {
             engine,
         };
         let frontend =
-            Frontend::listen(security, clock, remote, advertise, reporter, remotes, &stop).await?;
+            Frontend::listen(security, clock, remote, advertise, reporter, &stop).await?;
         let Frontend { pool, advertise, .. } = &frontend;
         let joins = matches!(start, ManagerStart::Join(_) | ManagerStart::Rejoin(_));
         let log = open_log(&raft_dir, &keyring, joins).await?;

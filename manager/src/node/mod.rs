@@ -29,6 +29,7 @@ mod start;
 mod stock_payloads;
 mod supervise;
 mod timing;
+mod watchdog;
 
 use std::{
     sync::Arc,
@@ -55,7 +56,7 @@ pub use files::{FolderLock, NodeFiles};
 pub use manager::Manager;
 pub use port::FALLBACK_PORT;
 pub use raft_admin::RaftAdminService;
-pub use restore::RestorePlan;
+pub use restore::{RestorePlan, rehearse};
 pub use start::NodeTask;
 
 use crate::leader::defaults;

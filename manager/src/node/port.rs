@@ -99,13 +99,16 @@ impl PortBinder<'_> {
 
 /// The port of the former manager on this machine, where the nodes of a restored swarm look for it.
 pub async fn former_port(config: &Config, members: &[RaftMember]) -> Option<u16> {
+    if config.listen.is_some() {
+        return None;
+    }
     let mut port = None;
     for member in members.iter().filter_map(|member| host_and_port(&member.addr).ok()) {
         let is_here = match &config.advertise {
             Some(own) => own.host == member.host && own.port.is_none_or(|p| Some(p) == member.port),
             None => is_local(&member).await,
         };
-        if is_here && config.listen.is_none() {
+        if is_here {
             // During a takeover, the lower port of a machine is its engine's.
             port = port.max(listen_port_of(&member).await);
         }

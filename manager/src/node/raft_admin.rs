@@ -61,6 +61,7 @@ impl RaftAdminService {
         for member in &mut status.members {
             let seen = answer.members.iter().find(|seen| seen.raft_id == member.raft_id);
             member.unreachable_seconds = seen.map_or(0, |seen| seen.unreachable_seconds);
+            member.last_error = seen.map(|seen| seen.last_error.clone()).unwrap_or_default();
         }
     }
 
@@ -156,7 +157,10 @@ fn describe(status: &RaftStatus, tables: &Tables) -> GetRaftStatusResponse {
                 })
                 .unwrap_or_default()
                 .to_owned(),
-            last_error: String::new(),
+            last_error: match peer.is_some_and(|peer| peer.is_stalled) {
+                true => "answers, but stores no new entries".to_owned(),
+                false => String::new(),
+            },
             learner: status.members.is_learner(member.raft_id),
             unreachable_seconds: silent_for,
         }

@@ -5,14 +5,17 @@ use std::time::Duration;
 use async_trait::async_trait;
 use skep_api::{ChannelPool, ManagerKind, manager_kind};
 use skep_proto::skep::{
-    ManagerPeer, TellRemovedRequest, former_members_client::FormerMembersClient,
+    AnnounceRestoreRequest, ManagerPeer, former_members_client::FormerMembersClient,
 };
 use skep_raft::{MembershipError, NodeHandle, RaftId, ReadError, TransferError};
-use skep_raft_group::{MemberState, RaftGroup, RaftGroupError};
-use tonic::Request;
+use skep_raft_group::{FormerManager, MemberState, RaftGroup, RaftGroupError};
+use tokio::time::timeout;
+use tonic::Code;
+
+use super::leader_control::leader_control;
 
 /// How long a former manager may take to answer.
-const TELL_TIME_MAX: Duration = Duration::from_secs(5);
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// [`RaftGroup`] over a running raft node.
 #[derive(Clone)]
@@ -105,21 +108,29 @@ impl RaftGroup for RaftGroupHandle {
         Ok(())
     }
 
-    async fn tell_removed(&self, raft_id: u64, addr: &str) -> Result<(), RaftGroupError> {
-        let failed = |text: String| RaftGroupError::Failed(text);
+    async fn announce_restore(&self, addr: &str) -> FormerManager {
         let managers = self.members().into_iter();
         let managers: Vec<_> = managers
             .map(|member| ManagerPeer { node_id: member.node_id, addr: member.addr })
             .collect();
-        // Its process had this address, so it cannot be there any more.
         if managers.iter().any(|manager| manager.addr == addr) {
-            return Ok(());
+            return FormerManager::Member;
         }
-        let channel = self.pool.get(addr).map_err(|error| failed(error.to_string()))?;
-        let mut request = Request::new(TellRemovedRequest { raft_id, managers });
-        request.set_timeout(TELL_TIME_MAX);
-        let told = FormerMembersClient::new(channel).tell_removed(request).await;
-        told.map(drop).map_err(|status| failed(status.message().to_owned()))
+        let Ok(channel) = self.pool.get(addr) else { return FormerManager::Absent };
+        let mut client = FormerMembersClient::new(channel);
+        let answer =
+            timeout(ANNOUNCE_TIMEOUT, client.announce_restore(AnnounceRestoreRequest { managers }))
+                .await;
+        match answer.map(|answer| answer.map(tonic::Response::into_inner)) {
+            Ok(Ok(answer)) if answer.is_member => FormerManager::Member,
+            Ok(Ok(answer)) => FormerManager::Separate { has_leader: answer.has_leader },
+            // A stock manager, or one of version 0.1.
+            Ok(Err(status)) if status.code() == Code::Unimplemented => {
+                let leader = timeout(ANNOUNCE_TIMEOUT, leader_control(&self.pool, addr)).await;
+                FormerManager::Separate { has_leader: matches!(leader, Ok(Ok(_))) }
+            }
+            Ok(Err(_)) | Err(_) => FormerManager::Absent,
+        }
     }
 
     async fn changed(&self) {

@@ -14,7 +14,7 @@ use std::{
 
 use bytes::Bytes;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
-use skep_ca::{Clock, KeyFile, RootCa, SecurityConfig, UnlockKey};
+use skep_ca::{Clock, KeyFile, RootCa, SecurityConfig, UnlockKey, key_file::KeyFileState};
 use skep_proto::{
     ids::ClusterId,
     prost_types,
@@ -23,15 +23,18 @@ use skep_proto::{
 };
 use skep_raft::{
     Batch, HardState, Identity as RaftIdentity, Keyring, LogStore as _, Member, RaftId, Snapshot,
-    SnapshotMeta,
+    SnapshotMeta, Start, StateMachine as _, Timing,
+    core::prepare,
     storage::{FileLog, FileLogConfig, RealDisk},
 };
+use skep_store::Store;
 use tracing::info;
 
 use super::{
     NodeError, NodeFiles, chain,
     living_managers::refuse_if_alive,
     lock,
+    machine::{Machine, RaftProposer},
     start::{Issued, issue},
 };
 use crate::{
@@ -42,6 +45,8 @@ use crate::{
 
 /// The folder that a restore is written to.
 const RESTORING: &str = "restoring";
+/// The state folder of a rehearsal.
+const REHEARSAL: &str = "rehearsal";
 
 /// What is restored.
 pub struct RestorePlan {
@@ -54,9 +59,10 @@ pub struct RestorePlan {
 }
 
 /// Writes the state folder. Returns the unlock key of a locked swarm. After an error parts of the folder may be left, for the
-/// caller to delete.
+/// caller to delete. `host` is this machine's address, unless one is configured.
 pub async fn write_state(
     plan: RestorePlan,
+    host: Option<String>,
     config: &Config,
     files: &NodeFiles,
     clock: &Clock,
@@ -88,7 +94,8 @@ pub async fn write_state(
             .map_err(|error| NodeError::Identity(error.to_string()))?;
         refuse_if_alive(&security, &facts, &members.members).await?;
     }
-    if let Some(port) = super::port::former_port(config, &members.members).await {
+    let former_port = super::port::former_port(config, &members.members).await;
+    if let Some(port) = former_port {
         files.write_port(port)?;
     }
     let kek = lock::wanted(&cluster);
@@ -96,10 +103,12 @@ pub async fn write_state(
     let own = Member {
         raft_id: new_raft_id(&members),
         node_id: identity.node_id.to_string(),
-        // The manager corrects it when it listens.
-        addr: config
-            .configured_advertise()
-            .unwrap_or_else(|| config.listen_or_default().to_string()),
+        // The manager corrects it when it listens, but a joiner begins with this one.
+        addr: {
+            let port = former_port.unwrap_or(config.listen_or_default().port());
+            let configured = config.advertise.as_ref().map(|own| own.with_default_port(port));
+            configured.unwrap_or_else(|| format!("{}:{port}", host.unwrap_or_default()))
+        },
     };
     let folder = files.new_restoring()?;
     let certificates = folder.certificates();
@@ -116,7 +125,7 @@ pub async fn write_state(
         node.meta = Some(meta(facts.raft_index, now));
         node
     };
-    let files = files.clone();
+    let (files, state) = (files.clone(), files.state().display().to_string());
     let objects = facts.objects.values().sum::<u64>();
     let restored = blocking(move || {
         let content = {
@@ -128,23 +137,71 @@ pub async fn write_state(
         files.install_restored()
     });
     restored.await?;
-    info!(cluster = %cluster_id, node = %identity.node_id, objects, "the state folder is restored from a backup");
+    info!(cluster = %cluster_id, node = %identity.node_id, objects, folder = state, "a state folder is written from a backup");
     Ok(unlock_key)
 }
 
-/// The swarm with `own` as its only manager. All former members are removed for good, and are to be told so.
+/// Restores a backup into a temporary state folder, loads it as a manager would at its start, and deletes it. Only one
+/// rehearsal may run at a time.
+pub async fn rehearse(
+    facts: BackupFacts,
+    content: Bytes,
+    config: &Config,
+) -> Result<(), NodeError> {
+    let folder = NodeFiles::new(&config.state_dir).rehearsal();
+    remove(&folder)?;
+    let files = NodeFiles::new(&folder);
+    // With a listen address no port is tried, and with `force` no manager is asked.
+    let config = Config { listen: Some(config.listen_or_default()), ..config.clone() };
+    let rehearsed = async {
+        let unlock_key = write_state(
+            RestorePlan { facts, content, force: true },
+            None,
+            &config,
+            &files,
+            &Clock::system(),
+        )
+        .await?;
+        let certificates = files.certificates();
+        let opening = move || {
+            let opened = KeyFile::open(&certificates).and_then(|state| match (state, unlock_key) {
+                (KeyFileState::Open(file), _) => Ok(Some(file)),
+                (KeyFileState::Locked(file), Some(key)) => file.unlock(&key).map(Some),
+                _ => Ok(None),
+            });
+            opened.map_err(|error| NodeError::Identity(chain(&error)))?.ok_or(NodeError::Locked)
+        };
+        let keyring = lock::keyring(&blocking(opening).await?).await?;
+        blocking(move || load(&files.raft(), &keyring)).await
+    };
+    let rehearsed = rehearsed.await;
+    remove(&folder).and(rehearsed)
+}
+
+/// Reads a log into a store that nobody uses.
+fn load(folder: &std::path::Path, keyring: &Keyring) -> Result<(), NodeError> {
+    let disk = RealDisk::open(folder).map_err(|error| failed(folder.to_owned(), error))?;
+    let mut log = FileLog::new(Arc::new(disk), keyring, FileLogConfig::default());
+    let (mut machine, _) = Machine::new(Store::system(), Arc::new(RaftProposer::default()));
+    let config = skep_raft::Config::new(Timing::fast(), 0);
+    prepare(&config, Start::Restart, &mut log, |index, data| machine.restore(index, data))?;
+    Ok(())
+}
+
+/// The swarm with `own` as its only manager. Former members are not listed as removed: one that still runs would be told so
+/// when it sends a message here, and would give up its newer log.
 fn alone(mut cluster: Cluster, old: ClusterSnapshot, own: &Member) -> (Cluster, ClusterSnapshot) {
     let mut former = former_members(&cluster);
     former.extend(old.members.iter().map(FormerMember::new));
     set_former_members(&mut cluster, &former);
-    let removed = old.removed.into_iter().chain(old.members.iter().map(|member| member.raft_id));
+
     let member = RaftMember {
         raft_id: own.raft_id.0,
         node_id: own.node_id.clone(),
         addr: own.addr.clone(),
         status: None,
     };
-    (cluster, ClusterSnapshot { members: vec![member], removed: removed.collect() })
+    (cluster, ClusterSnapshot { members: vec![member], removed: old.removed })
 }
 
 /// A raft id that was never used.
@@ -203,11 +260,15 @@ impl NodeFiles {
         self.state().join(RESTORING)
     }
 
+    fn rehearsal(&self) -> PathBuf {
+        self.state().join(REHEARSAL)
+    }
+
     /// An empty folder for the files of a restore, which is a state folder of its own.
     fn new_restoring(&self) -> Result<NodeFiles, NodeError> {
         let folder = self.restoring();
         remove(&folder)?;
-        let made = DirBuilder::new().mode(0o700).create(&folder);
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
         made.map_err(|error| failed(folder.clone(), error))?;
         Ok(NodeFiles::new(&folder))
     }
@@ -226,6 +287,7 @@ impl NodeFiles {
     /// Deletes what is left of a restore that was interrupted. One that had a certificate was complete.
     pub fn discard_unfinished_restore(&self) -> Result<(), NodeError> {
         let folder = self.restoring();
+        remove(&self.rehearsal())?;
         if !folder.exists() {
             return Ok(());
         }
@@ -286,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn former_members_are_removed_for_good() {
+    fn former_members_are_remembered_but_not_listed_as_removed() {
         let member = |raft_id| RaftMember {
             raft_id,
             addr: format!("192.0.2.{raft_id}:2377"),
@@ -295,7 +357,7 @@ mod tests {
         let old = ClusterSnapshot { members: vec![member(1), member(2)], removed: vec![9] };
         let own = Member { raft_id: RaftId(5), node_id: "node".into(), addr: "192.0.2.5:1".into() };
         let (cluster, members) = alone(Cluster::default(), old, &own);
-        assert_eq!(members.removed, [9, 1, 2]);
+        assert_eq!(members.removed, [9]);
         assert_eq!(members.members.len(), 1);
         let former: Vec<u64> = former_members(&cluster).iter().map(|m| m.raft_id).collect();
         assert_eq!(former, [1, 2]);

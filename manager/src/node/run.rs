@@ -12,7 +12,7 @@ use tracing::{info, warn};
 
 use super::{
     address, error::chain, identity::NodeIdentity, lock, machine::Leadership, manager::ManagerExit,
-    timing,
+    timing, watchdog::Watchdog,
 };
 use crate::leader::{self, LeaderContext};
 
@@ -47,6 +47,7 @@ pub async fn run(
     following: SettingsSync,
     context: LeaderContext,
     mut leadership: watch::Receiver<Leadership>,
+    watchdog: Watchdog,
     stop: CancellationToken,
 ) -> ManagerExit {
     let raft = following.raft.clone();
@@ -78,7 +79,7 @@ pub async fn run(
     let reason = tokio::select! {
         reason = ended => reason,
         () = stop.cancelled() => hand_over(&raft).await,
-        () = async { tokio::join!(following.run(), leading); } => raft.stopped().await,
+        () = async { tokio::join!(following.run(), leading, watchdog.feed()); } => raft.stopped().await,
     };
     stop.cancel();
     match reason {

@@ -144,7 +144,8 @@ impl NodeStarter<'_> {
     }
 
     async fn restore(self, plan: RestorePlan) -> Result<(Arc<Node>, NodeTask), NodeError> {
-        let unlock_key = write_state(plan, self.config, &self.files, &self.clock).await?;
+        let host = self.advertise_ip(None).await?;
+        let unlock_key = write_state(plan, host, self.config, &self.files, &self.clock).await?;
         let (node, mut task) = self.resume(unlock_key, false).await?;
         let leads = match node.manager() {
             Some(manager) => manager.read_barrier().await,

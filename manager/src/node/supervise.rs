@@ -235,7 +235,7 @@ impl Supervisor {
                         running = Some(manager);
                     }
                     Err(error) => {
-                        warn!(%error, "starting the manager failed; retrying");
+                        warn!(failing = "manager-start", %error, "starting the manager failed; retrying");
                         if lost_log {
                             self.manager_error
                                 .send_replace(Some(format!("{LOST_LOG}; not yet: {error}")));
@@ -394,7 +394,6 @@ impl Supervisor {
             remote,
             advertise,
             availability: config.availability,
-            remotes: Arc::clone(remotes),
         };
         let waits = !matches!(start, ManagerStart::Restart | ManagerStart::ForceNewCluster);
         let (manager, mut task) = Manager::start(config, start).await?;

@@ -38,7 +38,7 @@ pub fn claim(tx: &mut Tx, daemon_id: &str, request: &PairRequest) -> Result<(), 
     if !is_pair(&daemon, &engine) {
         authorize(tx, &daemon, &engine, &request.proof)?;
         if request.is_new {
-            labels::set(&mut engine, labels::OWN_PORT_LABEL, Some("true"));
+            labels::set(&mut engine, skep_proto::pairing::OWN_PORT_LABEL, Some("true"));
         } else if would_exclude_services(tx, &daemon, &engine) {
             labels::set(&mut engine, PLACEMENT_ROLE_LABEL, Some(WORKER));
         }

@@ -12,9 +12,6 @@ use skep_proto::{
 };
 use skep_store::{StoreError, Tables, Tx};
 
-/// On the node of an engine that its daemon made join: as a manager, it would listen on another port than the daemon.
-pub const OWN_PORT_LABEL: &str = "skep.pair.own-port";
-
 /// The other node of a pair.
 pub fn partner<'a>(tables: &'a Tables, node: &Node) -> Option<&'a Node> {
     let other = &**tables.get_text::<Node>(partner_id(node)?)?;
@@ -51,7 +48,7 @@ pub fn update_pair(tx: &mut Tx, id: &str) -> Result<(), StoreError> {
     }
     let mut node = Node::clone(stored);
     if partner(tx, stored).is_none() {
-        for key in [ENGINE_LABEL, DAEMON_LABEL, SOCKET_LABEL, OWN_PORT_LABEL] {
+        for key in [ENGINE_LABEL, DAEMON_LABEL, SOCKET_LABEL, skep_proto::pairing::OWN_PORT_LABEL] {
             set(&mut node, key, None);
         }
     }

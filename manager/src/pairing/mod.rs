@@ -12,6 +12,6 @@ mod service;
 mod tests;
 
 pub(crate) use claim::worker_only_services;
-pub(crate) use labels::{OWN_PORT_LABEL, constraint_form, managers_without_pairs};
+pub(crate) use labels::{constraint_form, managers_without_pairs};
 pub(crate) use reconcile::Reconciler;
 pub use service::PairingService;

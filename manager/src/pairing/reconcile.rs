@@ -43,7 +43,9 @@ impl Reconciler {
         if self.form.is_none() {
             match reconcile(store).await {
                 Ok(form) => self.form = Some(form),
-                Err(error) => tracing::warn!(%error, "updating paired nodes failed; retrying"),
+                Err(error) => {
+                    tracing::warn!(failing = "pairing", %error, "updating paired nodes failed; retrying")
+                }
             }
         }
         self.form.is_some()

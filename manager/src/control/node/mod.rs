@@ -92,17 +92,11 @@ fn engine_labels(node: &Node) -> Option<&BTreeMap<String, String>> {
     node.description.as_ref()?.engine.as_ref().map(|engine| &engine.labels)
 }
 
-/// By default a promoted engine listens on port 2377. If its daemon has that port, the engine stays down until it is reset.
 fn promotable(group: &dyn RaftGroup, node: &Node) -> Result<(), ControlError> {
     let Some(daemon) = pairing::label(node, pairing::DAEMON_LABEL) else { return Ok(()) };
-    if pairing::label(node, crate::pairing::OWN_PORT_LABEL).is_none()
-        && group.members().iter().any(|m| m.node_id == daemon && m.addr.ends_with(":2377"))
-    {
-        return Err(ControlError::Precondition(format!(
-            "the Docker Engine of node {} cannot become a manager while skepd on its machine uses port 2377; restart \
-             that skepd with --listen :2378. When all nodes are ready, stop Docker, restart skepd again and start Docker",
-            node.id
-        )));
+    let daemon = group.members().into_iter().find(|member| member.node_id == daemon);
+    if let Some(conflict) = daemon.and_then(|daemon| pairing::port_conflict(node, &daemon.addr)) {
+        return Err(ControlError::Precondition(conflict));
     }
     Ok(())
 }

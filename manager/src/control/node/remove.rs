@@ -71,7 +71,8 @@ fn removable(
 
 /// Puts the node's certificate on the blacklist until it has run out, and takes off those that have.
 fn shut_out(tx: &mut Tx, id: &NodeId) -> Result<(), ControlError> {
-    let expiry = tx.get::<Node>(id).and_then(|node| certificate_expiry(node));
+    let expiry =
+        tx.get::<Node>(id).and_then(|node| certificate_expiry(node)).or(Some(cluster::NEVER));
     let Some(cluster) = cluster::get(tx) else {
         return Err(ControlError::Internal(format!(
             "the cluster object is missing: node {id} cannot be removed"

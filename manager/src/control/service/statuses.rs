@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use skep_objects::task::is_on_lost_node;
 use skep_orchestrator::{is_current_run, is_eligible};
 use skep_proto::{
     ids::ServiceId,
@@ -68,7 +69,8 @@ pub(crate) fn status(tables: &Tables, id: &str) -> ServiceStatus {
     }
     for task in tables.find::<Task>(By::Service(typed)).filter(|t| is_current_run(service, t)) {
         let state = task.status.as_ref().map_or(0, |status| status.state);
-        status.running_tasks += u64::from(state == TaskState::Running as i32);
+        status.running_tasks +=
+            u64::from(state == TaskState::Running as i32 && !is_on_lost_node(tables, task));
         status.completed_tasks += u64::from(state == TaskState::Complete as i32);
         if wanted_state == Some(task.desired_state) {
             nodes.insert(&task.node_id);

@@ -279,7 +279,7 @@ async fn a_removed_node_is_shut_out_until_its_certificate_has_run_out() {
     assert_eq!(
         shut_out,
         [
-            ("broken".to_owned(), None),
+            ("broken".to_owned(), Some(skep_objects::cluster::NEVER.seconds)),
             ("for-ever".to_owned(), None),
             ("good".to_owned(), Some(june)),
             ("just-gone".to_owned(), Some(NOW - week)),

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use rand::{SeedableRng as _, rngs::StdRng};
-use skep_agent::Remotes;
+
 use skep_api::{ChannelPool, Gateway, GatewayContext, Health};
 use skep_ca::{Clock, KeyFile, SecurityConfig};
 use skep_proto::swarmkit::node_spec::Availability;
@@ -29,6 +29,7 @@ use crate::{
         remote::{DeferredLeader, DeferredServices, Remote},
         run::{SettingsSync, run},
         services,
+        watchdog::Watchdog,
     },
 };
 
@@ -49,7 +50,7 @@ pub struct Frontend {
     pub raft_runtime: Handle,
     /// Lacks the parts that need the raft node.
     reporter: Reporter,
-    remotes: Arc<Remotes>,
+
     identity: Arc<NodeIdentity>,
     gateway: GatewayContext,
     relay: Relay,
@@ -69,7 +70,7 @@ impl Frontend {
         remote: Remote,
         advertise: String,
         reporter: Reporter,
-        remotes: Arc<Remotes>,
+
         stop: &CancellationToken,
     ) -> Result<Frontend, NodeError> {
         let raft_thread = RaftThread::start().await.map_err(|error| {
@@ -106,7 +107,6 @@ impl Frontend {
             pool,
             advertise,
             reporter,
-            remotes,
             identity,
             gateway,
             relay,
@@ -158,7 +158,7 @@ impl Frontend {
             }),
             ..self.reporter
         });
-        let former = FormerMembersService::new(raft.clone(), self.remotes);
+        let former = FormerMembersService::new(raft.clone());
         let remote = services::remote(&context, &raft_services, &admin, &diagnosis, former);
         self.services.complete(remote);
         let backup_service = BackupService::new(backups.clone());
@@ -197,7 +197,10 @@ impl Frontend {
             seed: seed.map(Arc::new),
             availability,
         };
-        let running = run(settings, context, leadership, stop.clone());
+        let watchdog = Watchdog::default();
+        let watching = watchdog.clone().watch(context.manager.group.clone());
+        self.raft_runtime.spawn(stop.clone().run_until_cancelled_owned(watching));
+        let running = run(settings, context, leadership, watchdog, stop.clone());
         let (listening, listener) = (self.listening, self.listener);
         let task = tokio::spawn(async move {
             let exit = running.await;

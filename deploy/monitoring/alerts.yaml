@@ -17,7 +17,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "no manager of the cluster answers"
-          description: "No writes and no reads. Start the managers: docs/operations.md, \"Quorum lost\"."
+          description: "No writes and no reads. Start the managers: docs/recovery.md, \"Quorum lost\"."
       - alert: SkepStopped
         expr: skep_daemon_state{state="error"} == 1
         labels: {severity: critical}
@@ -64,7 +64,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the loss of one more manager stops the cluster"
-          description: "`skep raft status` shows which managers cannot be reached. Start them, or replace them: docs/operations.md, \"Add, remove, replace a manager\"."
+          description: "`skep raft status` shows which managers cannot be reached. Start them, or replace them: docs/maintenance.md, \"Add, remove, replace a manager\"."
       - alert: SkepManagerLags
         expr: skep_raft_peer_lag_entries > 5000
         for: 5m
@@ -109,6 +109,19 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the certificate of {{ $labels.instance }} has expired: the node cannot connect to the others"
+      - alert: SkepRootCertificateExpires
+        expr: min by (job) (skep_root_certificate_not_after_seconds) - time() < 180 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "the root certificate of the swarm expires within 180 days"
+          description: "No node can connect after that. Run `skep swarm ca --rotate`, and take a new backup."
+      - alert: SkepActivityFails
+        expr: skep_daemon_failing == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.activity }} keeps failing on {{ $labels.instance }}"
+          description: "`skep doctor` shows the error, and what to do."
       - alert: SkepNodesHeld
         expr: skep_dispatcher_held_nodes > 0
         labels: {severity: critical}
@@ -144,4 +157,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the newest backup of the swarm is older than two intervals"
-          description: "The log of the leader has the reason: often a full disk. See docs/operations.md, \"Backups on schedule\"."
+          description: "The log of the leader has the reason: often a full disk. See docs/daemon.md, \"Backups on schedule\"."

@@ -56,7 +56,9 @@ async fn write(store: &Store, mut change: impl FnMut(&mut Cluster) -> bool) {
         match written {
             Ok(true) => return,
             Ok(false) => tracing::debug!("there is no cluster object yet to hold network keys"),
-            Err(error) => tracing::warn!(%error, "storing the network keys failed; retrying"),
+            Err(error) => {
+                tracing::warn!(failing = "network-keys", %error, "storing the network keys failed; retrying")
+            }
         }
         sleep(RETRY_DELAY).await;
     }

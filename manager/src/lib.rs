@@ -37,4 +37,5 @@ pub mod roles;
 pub mod scheduling;
 pub mod socket_mounts;
 pub mod systemd;
+pub mod unused_options;
 pub mod watch;

@@ -1,17 +1,52 @@
-//! Log lines to standard error, as text or JSON.
+//! Log lines to standard error, as text or JSON. A thread of its own writes them, so that a stalled reader stops nothing.
 
+pub mod failures;
 pub mod recent;
 
-use std::{io::IsTerminal as _, iter};
+use std::{io::IsTerminal as _, iter, time::Duration};
 
+use tracing_appender::non_blocking::{ErrorCounter, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{
-    EnvFilter,
+    EnvFilter, Layer as _,
+    filter::LevelFilter,
     fmt::{self, writer::MakeWriterExt as _},
     layer::SubscriberExt as _,
     util::SubscriberInitExt as _,
 };
 
 use crate::options::LogFormat;
+
+/// Lines that wait for the reader. Further ones are dropped.
+const QUEUED_LINES_MAX: usize = 16_384;
+const DROP_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The installed logger. Dropping it writes the queued lines, for at most a second.
+pub struct Logger {
+    dropped: ErrorCounter,
+    _flush: WorkerGuard,
+}
+
+impl Logger {
+    /// Reports dropped lines. Never returns.
+    pub fn report_drops(&self) -> impl Future<Output = ()> + use<> {
+        let counter = self.dropped.clone();
+        async move {
+            let mut reported = 0;
+            loop {
+                tokio::time::sleep(DROP_CHECK_INTERVAL).await;
+                let dropped = counter.dropped_lines();
+                if dropped > reported {
+                    tracing::warn!(
+                        failing = "logging",
+                        lines = dropped - reported,
+                        "log lines were dropped, because standard error is not read"
+                    );
+                    reported = dropped;
+                }
+            }
+        }
+    }
+}
 
 /// Former modules of `skep_manager`, and where they are now. A level for `skep_manager` includes them.
 const MOVED_MODULES: [(&str, &str); 5] = [
@@ -23,7 +58,7 @@ const MOVED_MODULES: [(&str, &str); 5] = [
 ];
 
 /// Installs the logger. Fails if the level is invalid.
-pub fn init(format: LogFormat, level: &str) -> Result<(), String> {
+pub fn init(format: LogFormat, level: &str) -> Result<Logger, String> {
     let refused = || {
         format!(
             "--log-level {level:?} is not understood: use error, warn, info, debug or trace, also per module as in \
@@ -32,17 +67,22 @@ pub fn init(format: LogFormat, level: &str) -> Result<(), String> {
     };
     let directives = directives(level).ok_or_else(refused)?;
     let filter = EnvFilter::try_new(directives).map_err(|_| refused())?;
-    let registry = tracing_subscriber::registry().with(filter);
-    let writer = std::io::stderr.and(recent::RecentLines);
-    // Colours only on a terminal.
-    let ansi = std::io::stderr().is_terminal();
-    match format {
-        LogFormat::Text => {
-            registry.with(fmt::layer().with_writer(writer).with_ansi(ansi)).try_init()
-        }
-        LogFormat::Json => registry.with(fmt::layer().json().with_writer(writer)).try_init(),
-    }
-    .map_err(|error| format!("the logger cannot be installed: {error}"))
+    let queue =
+        NonBlockingBuilder::default().buffered_lines_limit(QUEUED_LINES_MAX).thread_name("logger");
+    let (stderr, flush) = queue.finish(std::io::stderr());
+    let logger = Logger { dropped: stderr.error_counter(), _flush: flush };
+    let lines = fmt::layer().with_writer(stderr.and(recent::RecentLines));
+    let lines = match format {
+        // Colours only on a terminal.
+        LogFormat::Text => lines.with_ansi(std::io::stderr().is_terminal()).boxed(),
+        LogFormat::Json => lines.json().boxed(),
+    };
+    tracing_subscriber::registry()
+        .with(lines.with_filter(filter))
+        .with(failures::FailureLayer.with_filter(LevelFilter::WARN))
+        .try_init()
+        .map_err(|error| format!("the logger cannot be installed: {error}"))?;
+    Ok(logger)
 }
 
 /// Translates the level option for the filter, which would take any unknown word for a module name and then log only

@@ -16,6 +16,7 @@ use skep_manager::{
     node::NewClusterOptions,
     options::{Command, DaemonOptions, Options},
     systemd::{self, ActivatedSockets},
+    unused_options::unused_options,
 };
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
@@ -23,7 +24,7 @@ use tokio::{
     task::JoinSet,
 };
 use tokio_util::sync::CancellationToken;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 /// Every thread creates and frees thousands of objects. jemalloc takes an eighth less CPU for that than the C
 /// library, which grows its heaps page by page.
@@ -61,10 +62,13 @@ fn parse_and_run(activated: &ActivatedSockets) -> ExitCode {
         Some(Command::ReplaceSocket(replacement)) => return replacement.main(),
         None => (options.daemon.log_format, &options.daemon.log_level),
     };
-    if let Err(error) = logging::init(format, level) {
-        eprintln!("skepd: {error}");
-        return ExitCode::from(2);
-    }
+    let logger = match logging::init(format, level) {
+        Ok(logger) => logger,
+        Err(error) => {
+            eprintln!("skepd: {error}");
+            return ExitCode::from(2);
+        }
+    };
     // Two long lists would otherwise keep both threads of a small machine from the heartbeats of workers.
     skep_proto::codec::run_long_messages_with(|work| match Handle::current().runtime_flavor() {
         RuntimeFlavor::MultiThread => tokio::task::block_in_place(work),
@@ -74,7 +78,11 @@ fn parse_and_run(activated: &ActivatedSockets) -> ExitCode {
         .enable_all()
         .build()
         .context("the async runtime cannot be started")
-        .and_then(|runtime| runtime.block_on(run(&options, activated)));
+        .and_then(|runtime| {
+            runtime.spawn(logger.report_drops());
+            runtime.block_on(run(&options, activated))
+        });
+    drop(logger);
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -109,6 +117,9 @@ async fn daemon(
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
     let config = Config::from_options(options).map_err(anyhow::Error::msg)?;
+    for (option, reason) in unused_options(options) {
+        warn!("{option} has no effect {reason}");
+    }
     let schedule = Schedule::new(&options.backups)?;
     let socket = control_socket::bind(&config.control).with_context(|| {
         format!("the control socket {} cannot be opened", config.control.display())
@@ -164,6 +175,14 @@ async fn enter(daemon: &Daemon, options: &DaemonOptions) -> anyhow::Result<()> {
     let mut state = daemon.watch_state();
     let state = state.wait_for(|state| !matches!(state, State::Pending)).await?.clone();
     if !matches!(state, State::Inactive { .. }) {
+        if !options.default_addr_pool.is_empty()
+            || options.default_addr_pool_mask_length.is_some()
+            || options.data_path_port.is_some()
+        {
+            warn!(
+                "the address pools and the data path port are those of the existing swarm; the options have no effect"
+            );
+        }
         return Ok(());
     }
     if options.init {
@@ -180,11 +199,16 @@ async fn enter(daemon: &Daemon, options: &DaemonOptions) -> anyhow::Result<()> {
         let join = JoinOptions {
             remotes: vec![manager],
             // A variable that was filled from a file may hold more than the token.
-            token: skep_input::key_line(token).unwrap_or_default().to_owned(),
+            token: skep_input::find_key(token, skep_input::JOIN_TOKEN_PREFIX)
+                .unwrap_or_default()
+                .to_owned(),
             ..JoinOptions::default()
         };
         daemon.join(join).await.with_context(|| format!("cannot join the swarm of {addr}"))?;
     } else {
+        if options.force_new_cluster {
+            warn!("--force-new-cluster has no effect: the state folder has no node");
+        }
         info!("this node is not part of a swarm yet; use `skep swarm init` or `skep swarm join`");
     }
     Ok(())

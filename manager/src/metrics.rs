@@ -15,6 +15,7 @@ use prometheus_client::{
     registry::Registry,
 };
 use skep_allocator::AllocatorStatus;
+use skep_diagnosis::certificates::root_end;
 use skep_proto::{
     skep::GetRaftStatusResponse,
     swarmkit::{Config, Network, Secret, Service, Task, TaskState, node_status},
@@ -29,6 +30,7 @@ use crate::{
     backup::schedule::ScheduleState,
     daemon::{Daemon, State},
     leader::LeaderServices,
+    logging::failures,
 };
 
 /// Connections at once; Prometheus needs one.
@@ -51,6 +53,11 @@ struct ByNetwork {
     network: String,
 }
 
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+struct ByActivity {
+    activity: String,
+}
+
 /// Serves `/metrics` until `shutdown`.
 pub async fn serve(listener: TcpListener, daemon: Daemon, shutdown: CancellationToken) {
     let room = std::sync::Arc::new(Semaphore::new(CONNECTIONS_MAX));
@@ -60,7 +67,7 @@ pub async fn serve(listener: TcpListener, daemon: Daemon, shutdown: Cancellation
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) => stream,
                 Err(error) => {
-                    warn!(%error, "accepting a metrics connection failed");
+                    warn!(failing = "listener", %error, "accepting a metrics connection failed");
                     continue;
                 }
             },
@@ -143,6 +150,15 @@ fn register(registry: &mut Registry, daemon: &Daemon) {
         states.get_or_create(&labels).set(i64::from(name == state.name()));
     }
     registry.register("skep_daemon_state", "1 for the state that the daemon is in", states);
+    let failing = Family::<ByActivity, Gauge>::default();
+    for failure in failures::current() {
+        failing.get_or_create(&ByActivity { activity: failure.activity }).set(1);
+    }
+    registry.register(
+        "skep_daemon_failing",
+        "1 for each background activity that keeps failing",
+        failing,
+    );
     let State::Active(node) = state else { return };
 
     let identity = node.identity();
@@ -179,6 +195,15 @@ fn register_manager(
 ) {
     raft(registry, status);
     objects(registry, tables);
+    if let Some(Ok(end)) = skep_objects::cluster::get(tables).map(|cluster| root_end(cluster)) {
+        let seconds = end.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        gauge(
+            registry,
+            "skep_root_certificate_not_after_seconds",
+            "When the root certificate expires, in seconds since 1970",
+            seconds,
+        );
+    }
     services.dispatcher.metrics().register(registry);
     let sessions = services.dispatcher.session_count() as u64;
     gauge(registry, "skep_dispatcher_sessions", "Nodes in session with this manager", sessions);
@@ -266,7 +291,7 @@ fn raft(registry: &mut Registry, status: &GetRaftStatusResponse) {
     }
     registry.register(
         "skep_raft_peer_reachable",
-        "1 while messages to the member get through",
+        "1 while the member answers; on the leader, and stores new entries",
         reachable,
     );
     registry.register(

@@ -139,7 +139,7 @@ impl RoleManager {
             Step::HandOver => {
                 tracing::info!("this manager is being demoted; transferring leadership");
                 if let Err(error) = self.group.transfer(None).await {
-                    tracing::warn!(%error, "leadership transfer failed; retrying");
+                    tracing::warn!(failing = "role-change", %error, "leadership transfer failed; retrying");
                 }
                 false
             }
@@ -186,7 +186,7 @@ impl RoleManager {
             })
             .await;
         if let Err(error) = &written {
-            tracing::warn!(node = %id, %error, "writing the node's role failed; retrying");
+            tracing::warn!(failing = "role-change", node = %id, %error, "writing the node's role failed; retrying");
         }
         written.is_ok()
     }

@@ -76,7 +76,7 @@ impl AllocationPass {
                 }
                 Err(UpdateError::Refused(_) | UpdateError::Unknown) => PassOutcome::Retry,
                 Err(UpdateError::Aborted(error)) => {
-                    tracing::error!(?item, %error, "allocation failed");
+                    tracing::error!(failing = "allocation", ?item, %error, "allocation failed");
                     PassOutcome::Done
                 }
             };

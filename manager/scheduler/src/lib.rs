@@ -72,7 +72,7 @@ async fn load(view: View, clock: Clock) -> Option<SchedulerState> {
     match loading.await {
         Ok(state) => Some(state),
         Err(error) => {
-            tracing::error!(%error, "loading the tasks failed; retrying");
+            tracing::error!(failing = "scheduling", %error, "loading the tasks failed; retrying");
             sleep(RETRY_DELAY).await;
             None
         }

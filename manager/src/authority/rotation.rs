@@ -44,7 +44,7 @@ pub async fn run(store: Store, cluster_id: ClusterId) {
                 },
                 () = tokio::time::sleep(ROUND_INTERVAL), if rotating => {
                     if let Err(error) = round(&store, &cluster_id).await {
-                        tracing::warn!(error = %with_source(&error), "a round of the root rotation failed; it is tried again");
+                        tracing::warn!(failing = "certificate-signing", error = %with_source(&error), "a round of the root rotation failed; it is tried again");
                     }
                 }
             }

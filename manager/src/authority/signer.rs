@@ -145,7 +145,7 @@ impl Signer {
         self.signers = match signers {
             Some(Ok(signers)) => Some(Arc::new(signers)),
             Some(Err(error)) => {
-                tracing::error!(error = %with_source(&error), "the cluster's root CA cannot be used: nothing is signed");
+                tracing::error!(failing = "certificate-signing", error = %with_source(&error), "the cluster's root CA cannot be used: nothing is signed");
                 None
             }
             None => None,
@@ -169,7 +169,7 @@ impl Signer {
             }
         }
         if let Some(why) = delayed {
-            tracing::warn!(%why, "certificate requests wait; they are tried again");
+            tracing::warn!(failing = "certificate-signing", %why, "certificate requests wait; they are tried again");
         }
         let mut progress = false;
         let ids: Vec<NodeId> = written.iter().map(|(task, ..)| task.node_id).collect();

@@ -481,6 +481,13 @@ impl Actor {
         if !self.files.found()? {
             return Err(DaemonError::NotInSwarm);
         }
+        if self
+            .running
+            .as_ref()
+            .is_some_and(|running| running.node.identity().role == skep_ca::Role::Worker)
+        {
+            return Err(NodeError::NotManager.into());
+        }
         self.state.send_replace(State::Pending);
         // A running manager is unlocked, and must stay so across the restart.
         let unlock_key = self.running.as_ref().and_then(|running| running.node.unlock_key());

@@ -44,6 +44,9 @@ pub async fn collect(
             ..Default::default()
         };
         match answer {
+            Ok(report) if report.node_id != member.node_id => {
+                answered.error = format!("another node, {}, has its address now", report.node_id);
+            }
             Ok(report) => {
                 let now = reporter.clock.now().duration_since(UNIX_EPOCH).unwrap_or_default();
                 let now = i64::try_from(now.as_micros()).unwrap_or(i64::MAX);

@@ -13,12 +13,20 @@ use skep_proto::skep::{
     DiagnosisMachine, DiagnosisReport, DiagnosisReportRequest, GetRaftStatusResponse, ManagerPeer,
 };
 use skep_store::Store;
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::{Semaphore, watch},
+    time::timeout,
+};
 
 use super::connections;
 use crate::{
-    gossip::GossipPortHolder, leader::LeaderServices, local_engine::EngineHandle, logging::recent,
-    metrics, networks::shortages, node::RaftAdminService,
+    gossip::GossipPortHolder,
+    leader::LeaderServices,
+    local_engine::EngineHandle,
+    logging::{failures, recent},
+    metrics,
+    networks::shortages,
+    node::RaftAdminService,
 };
 
 /// How long the machine may take: a disk that is slower than this does not work.
@@ -79,6 +87,7 @@ impl Reporter {
             socket_mounts,
             engine_problem: self.engine.get().and_then(|own| own.problem()).unwrap_or_default(),
             log: recent::newest(request.log_bytes_max as usize),
+            failures: failures::current(),
             ..Default::default()
         };
         if let Some((security, key_file)) = &self.node {
@@ -115,13 +124,19 @@ impl Reporter {
     }
 
     async fn machine(&self) -> DiagnosisMachine {
+        // Only a few at a time: a disk that hangs would keep a thread for each report.
+        static TURN: Semaphore = Semaphore::const_new(4);
         let dir = self.state_dir.clone();
-        let looking = tokio::task::spawn_blocking(move || machine::look(&dir));
+        let looking = async {
+            let turn = TURN.acquire().await;
+            tokio::task::spawn_blocking(move || (machine::look(&dir), turn).0).await
+        };
         match timeout(MACHINE_TIME_MAX, looking).await {
             Ok(Ok(machine)) => machine,
             _ => DiagnosisMachine {
                 state_dir: self.state_dir.display().to_string(),
                 disk_error: format!("a small write did not finish within {MACHINE_TIME_MAX:?}"),
+                disk_hangs: true,
                 ..Default::default()
             },
         }

@@ -87,7 +87,7 @@ async fn enforce(store: &Store, nodes: &BTreeSet<NodeId>) -> Result<(), Refused>
         match result {
             Ok(()) => {}
             Err(UpdateError::Aborted(error)) => {
-                tracing::warn!(%error, "rejecting a misplaced task failed");
+                tracing::warn!(failing = "scheduling", %error, "rejecting a misplaced task failed");
             }
             Err(error) => {
                 tracing::debug!(%error, "rejecting misplaced tasks was refused; retrying");

@@ -43,6 +43,15 @@ fn each_machine(
 /// Disks that are nearly full, slow or broken.
 pub fn disks(facts: &Facts<'_>) -> Vec<Finding> {
     each_machine(facts, "disks", "the disks have space, and write in time", |machine, name| {
+        if machine.disk_hangs {
+            let what =
+                format!("{name}: the disk of {} hangs: {}", machine.state_dir, machine.disk_error);
+            let advice = "Check the disk and its mount: the manager stores nothing meanwhile.";
+            return vec![
+                Finding::new("disk-hangs", Severity::Problem, what, advice)
+                    .commands(["dmesg --level err,warn".to_owned()]),
+            ];
+        }
         let free = match machine.disk_error.as_str() {
             "" => Ok(machine.disk_bytes_free),
             error => Err(error),

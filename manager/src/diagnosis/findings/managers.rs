@@ -7,12 +7,36 @@ use skep_diagnosis::{
     finding::{command, counted, shortened},
     quorum::{margin, quorum as needed},
 };
-use skep_proto::skep::DiagnosisManager;
+use skep_proto::skep::{DiagnosisManager, GetRaftStatusResponse, RaftPeer};
 
 use super::{Facts, name};
 
 fn answers(manager: &DiagnosisManager) -> bool {
     manager.report.is_some() || manager.unsupported
+}
+
+/// The group as its leader sees it, if a leader has sent a report.
+fn leader_view<'a>(facts: &Facts<'a>) -> Option<&'a GetRaftStatusResponse> {
+    let rafts = facts.reports().filter_map(|(_, report)| report.raft.as_ref());
+    rafts.filter(|raft| raft.serving_writes).max_by_key(|raft| raft.term)
+}
+
+/// The leader's view of a manager, if the leader cannot count on it.
+fn lost_to_leader<'a>(facts: &Facts<'a>, manager: &DiagnosisManager) -> Option<&'a RaftPeer> {
+    leader_view(facts)?
+        .members
+        .iter()
+        .find(|peer| peer.node_id == manager.node_id && !peer.reachable)
+}
+
+/// Whether a manager can be part of a quorum.
+fn works(facts: &Facts<'_>, manager: &DiagnosisManager) -> bool {
+    let hangs = manager
+        .report
+        .as_ref()
+        .and_then(|own| own.machine.as_ref())
+        .is_some_and(|own| own.disk_hangs);
+    answers(manager) && !hangs && lost_to_leader(facts, manager).is_none()
 }
 
 /// The managers that vote, by the report that knows the newest state of the group.
@@ -32,11 +56,11 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
     }
     let voters = voters(facts);
     let members = voters.len();
-    let answering = voters.into_iter().filter(|manager| answers(manager)).count();
-    let of = format!("{answering} of {} answer", counted(members, "manager"));
+    let answering = voters.into_iter().filter(|manager| works(facts, manager)).count();
+    let of = format!("{answering} of {} work", counted(members, "manager"));
     let Some(margin) = margin(members, answering) else {
         let what = format!("{of}, and {} are needed: nothing can be changed", needed(members));
-        let advice = "Start the others, or unlock them. If they are lost for good, see 'Quorum lost' in docs/operations.md.";
+        let advice = "Start the others, or unlock them. If they are lost for good, see 'Quorum lost' in docs/recovery.md.";
         return vec![Finding::new("quorum-lost", Severity::Problem, what, advice)];
     };
     let has_leader = |report: &skep_proto::skep::DiagnosisReport| {
@@ -61,7 +85,7 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
         }
         (0, _) => {
             let what = format!("{of}: no further manager may fail");
-            let advice = "Start the others.";
+            let advice = "Start or repair the others.";
             vec![Finding::new("quorum-margin", Severity::Warning, what, advice)]
         }
         (margin, _) if members.is_multiple_of(2) => {
@@ -88,7 +112,7 @@ pub fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
             manager.error
         );
         let advice =
-            "Start skepd there and check its log. If the machine is gone for good, remove it:";
+            "Start or unlock it, and check its log. If the machine is gone for good, remove it while there is a quorum:";
         let commands = [
             command(["skep", "node", "demote", &manager.node_id]),
             command(["skep", "node", "rm", "--force", &manager.node_id]),
@@ -106,6 +130,34 @@ pub fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
     let unsupported = Finding::new("manager-unsupported", Severity::Unchecked, what, "")
         .objects(other.iter().map(|manager| &manager.node_id));
     of_silent.chain((!names.is_empty()).then_some(unsupported)).collect()
+}
+
+/// Managers that answer here, but do not store what the leader sends.
+pub fn stalled(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |manager: &DiagnosisManager| {
+        let peer = lost_to_leader(facts, manager).filter(|_| answers(manager))?;
+        let (cause, advice) = match peer.progress.as_str() {
+            "snapshot" => (
+                "it is receiving a snapshot",
+                "Wait for the transfer. If it does not end, check its disk and network.",
+            ),
+            _ if peer.last_error.is_empty() => (
+                "it does not answer the leader",
+                "Check its disk, and its connection to the leader.",
+            ),
+            _ => (
+                "it answers the leader but stores no entries, so its log has probably diverged",
+                "It may hold writes that the others have lost: see 'A diverged log' in docs/recovery.md.",
+            ),
+        };
+        let what =
+            format!("manager {} runs, but does not count for the quorum: {cause}", name(manager));
+        Some(
+            Finding::new("manager-stalled", Severity::Problem, what, advice)
+                .objects([&manager.node_id]),
+        )
+    };
+    facts.managers.iter().filter_map(finding).collect()
 }
 
 /// Different releases can share a group, but new features wait for the last one.
@@ -135,8 +187,6 @@ pub fn versions(facts: &Facts<'_>) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::skep::RaftPeer;
-
     use super::{super::samples::*, *};
 
     #[test]
@@ -169,7 +219,7 @@ mod tests {
         let raft = report(&mut managers[1]).raft.as_mut().unwrap();
         (raft.commit_index, raft.members) = (7, vec![learner]);
         let found = quorum(&facts(&managers));
-        assert_eq!(found[0].what, "3 of 3 managers answer, and 1 more may fail");
+        assert_eq!(found[0].what, "3 of 3 managers work, and 1 more may fail");
     }
 
     #[test]
@@ -197,5 +247,15 @@ mod tests {
         report(&mut managers[1]).version = "9.9.9".into();
         let found = versions(&facts(&managers));
         assert!(found[0].what.ends_with("0.1.0 on a; 9.9.9 on b"), "{found:?}");
+    }
+
+    #[test]
+    fn a_manager_that_the_leader_cannot_count_on_is_no_margin() {
+        let mut managers = [manager("a"), manager("b"), manager("c")];
+        let raft = report(&mut managers[0]).raft.as_mut().unwrap();
+        (raft.serving_writes, raft.members) =
+            (true, vec![RaftPeer { node_id: id("c"), ..Default::default() }]);
+        assert_eq!(brief(quorum(&facts(&managers))), ["quorum-margin Warning"]);
+        assert_eq!(with_objects(stalled(&facts(&managers))), ["manager-stalled Problem: id-c"]);
     }
 }

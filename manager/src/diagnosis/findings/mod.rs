@@ -5,11 +5,13 @@
 mod certificates;
 mod clocks;
 mod connections;
+mod failures;
 mod machines;
 mod managers;
 mod networks;
 mod nodes;
 mod pairs;
+mod rollouts;
 #[cfg(test)]
 mod samples;
 mod services;
@@ -40,6 +42,8 @@ type Check = fn(&Facts<'_>) -> Vec<Finding>;
 const CHECKS: &[Check] = &[
     managers::quorum,
     managers::unreachable,
+    managers::stalled,
+    failures::failures,
     managers::versions,
     connections::ports,
     clocks::clocks,
@@ -56,6 +60,8 @@ const CHECKS: &[Check] = &[
     pairs::mixed_managers,
     networks::addresses,
     services::replicas,
+    rollouts::paused_updates,
+    rollouts::failing_tasks,
     socket_mounts::sockets,
 ];
 

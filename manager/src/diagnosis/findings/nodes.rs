@@ -9,7 +9,7 @@ use skep_diagnosis::{
 use skep_objects::{names, node::machines};
 use skep_proto::{
     lost_nodes::held_reason,
-    swarmkit::{Node, node_status::State},
+    swarmkit::{Node, node_spec::Availability, node_status::State},
 };
 
 use super::Facts;
@@ -41,8 +41,15 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
         let what = format!("{} not ready: {}", are(down.len()), shown(&down));
         let advice = "Start them. If they are gone for good, remove them:";
         let remove = down.iter().map(|node| command(["skep", "node", "rm", &node.id]));
+        // A drained node is down for maintenance, and one that is unknown is probably about to register.
+        let is_expected = |node: &&Node| {
+            node.spec.as_ref().is_some_and(|spec| spec.availability() == Availability::Drain)
+                || node.status.as_ref().is_none_or(|status| status.state() == State::Unknown)
+        };
+        let severity =
+            if down.iter().all(is_expected) { Severity::Warning } else { Severity::Problem };
         found.push(
-            Finding::new("node-down", Severity::Warning, what, advice)
+            Finding::new("node-down", severity, what, advice)
                 .commands(remove)
                 .objects(down.iter().map(|node| &node.id)),
         );
@@ -90,7 +97,7 @@ mod tests {
         assert_eq!(found[0].commands, ["skep swarm update --lost-nodes-at-once '100%'"]);
         assert_eq!(
             with_objects(found),
-            ["nodes-held Problem: id-held", "node-down Warning: id-down"]
+            ["nodes-held Problem: id-held", "node-down Problem: id-down"]
         );
     }
 }

@@ -2,7 +2,7 @@
 
 use skep_diagnosis::{Finding, Severity, finding::command};
 use skep_docker::shapes::words::capitalized;
-use skep_objects::names;
+use skep_objects::{names, service::is_global};
 use skep_proto::{
     ids::ServiceId,
     skep::{ExplainResponse, TaskExplanation},
@@ -36,13 +36,16 @@ pub fn replicas(facts: &Facts<'_>) -> Vec<Finding> {
     }
     // Those of which nothing runs come first.
     below.sort_by_key(|(running, wanted, service)| {
-        (running * 100 / wanted, names::service(service).to_owned())
+        (running * 100 / wanted.max(&1), names::service(service).to_owned())
     });
     let total = below.len();
     let listed =
         below.iter().take(LISTED_MAX).enumerate().map(|(at, (running, wanted, service))| {
             let name = names::service(service);
-            let mut what = format!("service {name}: {running} of {wanted} tasks run");
+            let mut what = match wanted {
+                0 => format!("service {name} is global, and no node is ready and suitable for it"),
+                _ => format!("service {name}: {running} of {wanted} tasks run"),
+            };
             let mut advice = "Find out why:".to_owned();
             let id = service.id.parse::<ServiceId>().ok().filter(|_| at < EXPLAINED_MAX);
             let explained = id.map(|id| explain(tables, &Subject::Service(id), facts.now));
@@ -74,7 +77,7 @@ fn shortfall<'a>(tables: &Tables, service: &'a Service) -> Option<(u64, u64, &'a
     }
     let status = service_status(tables, &service.id);
     let (running, wanted) = (status.running_tasks, status.desired_tasks);
-    (running < wanted).then_some((running, wanted, service))
+    (running < wanted || running == 0 && is_global(service)).then_some((running, wanted, service))
 }
 
 /// The first task that does not run.

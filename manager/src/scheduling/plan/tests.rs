@@ -258,7 +258,7 @@ async fn a_service_is_explained_task_by_task() {
         async move { harness.service.explain(request).await.map(tonic::Response::into_inner) }
     };
     let answer = ask(Some(explain_request::Subject::ServiceId("web".into()))).await.unwrap();
-    assert_eq!(answer.notes, ["2 of 4 replicas are running", "1 tasks are not created yet",]);
+    assert_eq!(answer.notes, ["1 of 4 replicas are running", "1 tasks are not created yet"]);
     let told: Vec<_> = answer.tasks.iter().map(|t| format!("{}: {}", t.slot, t.reason)).collect();
     assert_eq!(
         told,

@@ -1,0 +1,99 @@
+//! Services that may have all their tasks at this moment, and still do not work.
+
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use skep_diagnosis::{Finding, Severity, finding::command};
+use skep_objects::{
+    names,
+    task::{created_at, ended_by_itself, has_failed, is_alive, state},
+};
+use skep_proto::swarmkit::{Service, Task, TaskState, update_status::UpdateState};
+use skep_store::{By, Tables};
+
+use super::Facts;
+
+/// Services that are listed by each check.
+const LISTED_MAX: usize = 50;
+/// A service keeps failing if so many of its tasks have failed …
+const FAILURES_MIN: usize = 3;
+/// … within this time.
+const FAILURE_WINDOW: Duration = Duration::from_secs(5 * 60);
+
+/// Updates and rollbacks that wait for the operator.
+pub fn paused_updates(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |service: &Arc<Service>| {
+        let update = service.update_status.as_ref();
+        let update = update.filter(|own| {
+            matches!(own.state(), UpdateState::Paused | UpdateState::RollbackPaused)
+        })?;
+        let name = names::service(service);
+        let what = format!("service {name}: {}", update.message);
+        let finding = Finding::new(
+            "service-update",
+            Severity::Problem,
+            what,
+            "Find out why, then update it again or roll it back:",
+        );
+        let commands = [
+            command(["skep", "service", "ps", name]),
+            command(["skep", "service", "rollback", name]),
+        ];
+        Some(finding.commands(commands).objects([&service.id]))
+    };
+    let services = facts.tables.iter().flat_map(|tables| tables.all::<Service>());
+    services.filter_map(finding).take(LISTED_MAX).collect()
+}
+
+/// Services and jobs whose tasks fail again and again.
+pub fn failing_tasks(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(tables) = facts.tables else { return Vec::new() };
+    let finding = |service: &Arc<Service>| {
+        let failed = recent_failures(tables, service, facts.now);
+        let last = failed
+            .iter()
+            .max_by_key(|task| created_at(task))
+            .filter(|_| failed.len() >= FAILURES_MIN)?;
+        let (name, error) =
+            (names::service(service), last.status.as_ref().map_or("", |own| &own.err));
+        let what =
+            format!("service {name}: {} tasks failed within five minutes: {error}", failed.len());
+        let finding = Finding::new("service-failures", Severity::Problem, what, "Read its logs:");
+        Some(finding.commands([command(["skep", "service", "logs", name])]).objects([&service.id]))
+    };
+    tables.all::<Service>().filter_map(finding).take(LISTED_MAX).collect()
+}
+
+/// Tasks of the current spec that failed lately; none if the service does not try any more.
+fn recent_failures<'t>(
+    tables: &'t Tables,
+    service: &Service,
+    now: SystemTime,
+) -> Vec<&'t Arc<Task>> {
+    let Ok(id) = service.id.parse() else { return Vec::new() };
+    let current = || {
+        tables
+            .find::<Task>(By::Service(id))
+            .filter(|task| task.spec_version == service.spec_version)
+    };
+    let is_recent = |task: &Task| {
+        let at = task
+            .status
+            .as_ref()
+            .and_then(|status| SystemTime::try_from(status.applied_at.or(status.timestamp)?).ok());
+        at.is_some_and(|at| now.duration_since(at).unwrap_or_default() <= FAILURE_WINDOW)
+    };
+    // A container that exits with code 0 and is restarted is a common way to run something regularly.
+    let failed = |task: &&Arc<Task>| {
+        has_failed(task)
+            && ended_by_itself(task)
+            && state(task) != TaskState::Complete as i32
+            && is_recent(task)
+    };
+    match current().any(|task| is_alive(task)) {
+        true => current().filter(failed).collect(),
+        false => Vec::new(),
+    }
+}

@@ -228,10 +228,10 @@ fn remedy(error: &str) -> &'static str {
         ),
         (
             &["this machine's clock"],
-            "correct the clock; if it is correct, see 'Certificates expired' in docs/operations.md",
+            "correct the clock; if it is correct, see 'Certificates expired' in docs/recovery.md",
         ),
         (&["joins the raft group anew"], "wait, and make sure that the other managers are running"),
-        (&["is damaged"], "see 'Damage on disk' in docs/operations.md"),
+        (&["is damaged"], "see 'Damage on disk' in docs/recovery.md"),
         (&["was removed from swarm"], "wait; the node leaves once the leader has confirmed it"),
         (&["root CA of", "root CA that"], "run 'skep swarm leave --force', then join again"),
         (

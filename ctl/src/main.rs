@@ -45,6 +45,7 @@ mod support_bundle;
 mod swarm;
 mod takeover;
 mod task;
+mod unused_options;
 mod version;
 
 use std::process::ExitCode;
@@ -58,7 +59,10 @@ use crate::{commands::Arguments, errors::Failure};
 fn main() -> ExitCode {
     let command = skep_input::without_empty_variables(Arguments::command());
     let arguments = match command.clone().try_get_matches() {
-        Ok(found) => Arguments::from_arg_matches(&found).unwrap_or_else(|error| error.exit()),
+        Ok(found) => {
+            unused_options::warnings(&found).iter().for_each(|text| eprintln!("Warning: {text}"));
+            Arguments::from_arg_matches(&found).unwrap_or_else(|error| error.exit())
+        }
         Err(error) if error.kind() == ErrorKind::MissingSubcommand => {
             eprint!("{}", commands::help_of(command, std::env::args().skip(1)));
             return ExitCode::from(errors::EXIT_USAGE);

@@ -11,9 +11,15 @@ pub struct Project {
     pub(crate) tree: Node,
     pub(crate) notes: Vec<Note>,
     pub(crate) variables: Variables,
+    pub(crate) unused_profiles: Vec<String>,
 }
 
 impl Project {
+    /// The active profiles that no service has.
+    pub fn unused_profiles(&self) -> &[String] {
+        &self.unused_profiles
+    }
+
     /// The name that the files give to the application.
     pub fn name(&self) -> Option<&str> {
         self.tree.get("name")?.as_text()

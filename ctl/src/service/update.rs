@@ -105,7 +105,13 @@ impl Update {
 
     async fn edit(&self, connection: &Connection, spec: &mut ServiceSpec) -> Result<(), Failure> {
         let lists = self.lists();
-        self.edit_with(&lists, &lists.look_up(connection).await?, spec)
+        let found = lists.look_up(connection).await?;
+        for option in lists.unmatched_removals(&found, spec) {
+            let hint =
+                if option == "--publish-rm" { "; it takes the container's port" } else { "" };
+            eprintln!("Warning: a value of {option} matches nothing in the service{hint}");
+        }
+        self.edit_with(&lists, &found, spec)
     }
 
     pub(super) fn lists(&self) -> ListChanges {

@@ -56,6 +56,9 @@ impl Files {
             return Err(Failure::Several(failures));
         }
         notes.iter().for_each(|note| eprintln!("Warning: {note}"));
+        for profile in project.unused_profiles() {
+            eprintln!("Warning: no service has the profile {}", one_line(profile));
+        }
         Ok(project)
     }
 }

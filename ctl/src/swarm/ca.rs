@@ -63,6 +63,16 @@ impl Ca {
             change.apply(spec.ca_config.get_or_insert_default());
         })
         .await?;
+        if !self.quiet {
+            eprintln!(
+                "Note: nodes will not trust a swarm that is restored from an earlier backup. Take a new one when the rotation has finished."
+            );
+        }
+        if !self.external_ca.is_empty() && self.ca_key.is_none() {
+            eprintln!(
+                "Warning: without the root's key, a backup cannot restore the swarm. Keep a copy of a manager's state folder."
+            );
+        }
         if self.detach {
             return Ok(());
         }

@@ -57,6 +57,7 @@ impl Init {
     /// Initializes the swarm and prints how to join it.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
         let Session { connection, output } = &mut session;
+        let has_data_path_addr = self.data_path_addr.is_some();
         let request = InitRequest {
             advertise_addr: self.advertise_addr.unwrap_or_default(),
             force_new_cluster: self.force_new_cluster,
@@ -77,6 +78,7 @@ impl Init {
 
         let status = connection.status().await?;
         membership::warn_of_engine(&status);
+        membership::warn_of_addresses(&status, has_data_path_addr);
 
         output.line(format!(
             "Swarm initialized: current node ({}) is now a manager.\n\n\

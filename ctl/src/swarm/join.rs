@@ -31,10 +31,13 @@ impl Join {
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
         let connection = &session.connection;
         let token = match self.token.as_str() {
-            "-" => input::key("Enter join token: ")?.to_string(),
+            "-" => input::key("Enter join token: ", skep_input::JOIN_TOKEN_PREFIX)?.to_string(),
             // A variable that was filled from a file may hold more than the token.
-            token => skep_input::key_line(token).unwrap_or_default().to_owned(),
+            token => skep_input::find_key(token, skep_input::JOIN_TOKEN_PREFIX)
+                .unwrap_or_default()
+                .to_owned(),
         };
+        let has_data_path_addr = self.data_path_addr.is_some();
         let request = JoinRequest {
             remote_addrs: self.remote,
             token,
@@ -44,7 +47,9 @@ impl Join {
         };
         let reply = connection.daemon().join(membership::request(connection, request)).await;
         let reply = reply.map_err(Failure::call("join the swarm"))?.into_inner();
-        membership::warn_of_engine(&connection.status().await?);
+        let status = connection.status().await?;
+        membership::warn_of_engine(&status);
+        membership::warn_of_addresses(&status, has_data_path_addr);
         let role = reply.role.strip_prefix("swarm-").unwrap_or(&reply.role);
         session.output.line(format!("This node joined a swarm as a {role}."))
     }

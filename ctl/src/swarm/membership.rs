@@ -21,3 +21,19 @@ pub fn warn_of_engine(status: &GetStatusResponse) {
         eprintln!("Warning: {}", one_line(&status.engine_problem));
     }
 }
+
+/// Warns of addresses that were given and probably do not work.
+pub fn warn_of_addresses(status: &GetStatusResponse, has_data_path_addr: bool) {
+    if has_data_path_addr && status.engine_socket.is_empty() {
+        eprintln!("Warning: --data-path-addr has no effect, because skepd has no Docker Engine");
+    }
+    let ports = [&status.advertise_addr, &status.listen_addr]
+        .map(|addr| addr.rsplit_once(':').map(|(_, port)| port));
+    if let [Some(advertised), Some(listened)] = ports
+        && advertised != listened
+    {
+        eprintln!(
+            "Warning: skepd listens on port {listened}; other nodes reach it only if port {advertised} is forwarded there"
+        );
+    }
+}

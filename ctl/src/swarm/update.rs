@@ -71,6 +71,11 @@ impl Update {
         update_cluster(connection, KeyRotation::default(), |spec| self.apply(spec, &external))
             .await?;
         output.line("Swarm updated.")?;
+        if self.max_snapshots.is_some() {
+            eprintln!(
+                "Warning: --max-snapshots applies only to stock managers; Skep keeps the newest two snapshots"
+            );
+        }
         if locks {
             let key = unlock_key::changed(connection, "").await?;
             output.line("")?;

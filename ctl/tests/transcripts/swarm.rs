@@ -184,16 +184,18 @@ fn the_root_is_shown_and_rotated() {
     let daemon = FakeDaemon::start(World::active());
     assert_eq!(daemon.skep(&["swarm", "ca"]), "ROOT ONE\n");
     daemon.world().rotation_looks = 3;
+    let note = "! Note: nodes will not trust a swarm that is restored from an earlier backup. Take a new one when the \
+                rotation has finished.\n";
     assert_eq!(
         daemon.skep(&["swarm", "ca", "--rotate"]),
-        "ROOT TWO\n! rotated node certificates: 0/1\n"
+        format!("ROOT TWO\n{note}! rotated node certificates: 0/1\n")
     );
     assert_eq!(
         daemon.skep(&["swarm", "ca", "--rotate", "--quiet", "--wait", "50ms"]),
         "! Error: the root rotation did not finish within 50ms; still in progress; it waits for nodes that are down \
          until they return or are removed ('skep node ls')\nexit 3\n"
     );
-    assert_eq!(daemon.skep(&["swarm", "ca", "--rotate", "--detach"]), "");
+    assert_eq!(daemon.skep(&["swarm", "ca", "--rotate", "--detach"]), note);
     assert!(daemon.skep(&["swarm", "ca", "--detach"]).ends_with("exit 2\n"));
 }
 

@@ -65,12 +65,12 @@ pub fn load(source: &Source) -> Result<Project, Error> {
             .collect(),
         profiles => profiles.to_vec(),
     };
-    profiles::apply(&mut tree, &active)?;
+    let unused_profiles = profiles::apply(&mut tree, &active)?;
     paths::make_absolute(&mut tree, variables.get("HOME"));
     let mut notes = session.notes;
     notes.extend(fields::notes(&tree));
     notes.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
-    Ok(Project { tree, notes, variables })
+    Ok(Project { tree, notes, variables, unused_profiles })
 }
 
 /// Files that are merged into one tree, with their own folder and variables.

@@ -9,13 +9,17 @@ use crate::{
 /// Stands for all profiles.
 const ALL: &str = "*";
 
-/// Removes the services whose profiles are not active, and checks that nothing depends on them.
-pub fn apply(tree: &mut Node, active: &[String]) -> Result<(), Error> {
+/// Removes the services whose profiles are not active, and checks that nothing depends on them. Returns the active
+/// profiles that no service has.
+pub fn apply(tree: &mut Node, active: &[String]) -> Result<Vec<String>, Error> {
+    let mut unused: Vec<String> =
+        active.iter().filter(|name| !name.is_empty() && *name != ALL).cloned().collect();
     let mut inactive = Vec::new();
     let root = Entry::root(tree);
     if let Some(services) = root.get("services") {
         for (name, service) in services.entries()? {
             let profiles = service.read_or_default("profiles", Entry::texts)?;
+            unused.retain(|name| !profiles.contains(name));
             let is_active = |profile: &String| active.iter().any(|a| a == ALL || a == profile);
             if !profiles.is_empty() && !profiles.iter().any(is_active) {
                 inactive.push(name.to_owned());
@@ -32,7 +36,7 @@ pub fn apply(tree: &mut Node, active: &[String]) -> Result<(), Error> {
     {
         services.retain(|name, _| !inactive.contains(name));
     }
-    Ok(())
+    Ok(unused)
 }
 
 fn check_dependencies(service: &Entry, services: &Entry, inactive: &[String]) -> Result<(), Error> {

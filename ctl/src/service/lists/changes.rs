@@ -132,6 +132,50 @@ impl ListChanges {
         ListChanges { credential_config: config.map(str::to_owned), ..self }
     }
 
+    /// The `--…-rm` options with a value that matches nothing in the spec.
+    pub fn unmatched_removals(&self, found: &Resolved, spec: &ServiceSpec) -> Vec<String> {
+        // `apply` creates the parts that it looks into, which must not count as a change.
+        let mut before = spec.clone();
+        before.annotations.get_or_insert_default();
+        before.endpoint.get_or_insert_default();
+        let task = before.task.get_or_insert_default();
+        task.placement.get_or_insert_default();
+        task.resources.get_or_insert_default().reservations.get_or_insert_default();
+        if task.networks.is_empty() {
+            task.networks.clone_from(&spec.networks);
+        }
+        if let Ok(container) = container_of(task) {
+            container.dns_config.get_or_insert_default();
+        }
+        let changes_nothing = |changes: ListChanges| {
+            let mut after = before.clone();
+            changes.apply(found, &mut after).is_ok() && after == before
+        };
+        let mut unmatched = Vec::new();
+        macro_rules! check {
+            ($($list:ident),*) => {$(
+                let only = |key| ListChanges { $list: Change { add: Vec::new(), remove: vec![key] }, ..ListChanges::default() };
+                if self.$list.remove.iter().cloned().map(only).any(changes_nothing) {
+                    unmatched.push(format!("--{}-rm", stringify!($list).replace('_', "-")));
+                }
+            )*};
+        }
+        check!(
+            config,
+            constraint,
+            container_label,
+            dns,
+            dns_option,
+            dns_search,
+            env,
+            generic_resource,
+            group,
+            host
+        );
+        check!(label, mount, network, placement_pref, publish, secret, sysctl, ulimit);
+        unmatched
+    }
+
     fn apply_to_ports(&self, endpoint: &mut Option<EndpointSpec>) {
         if self.publish.is_empty() {
             return;

@@ -39,6 +39,14 @@ pub(super) fn depends_on_roles(inventory: &Inventory) -> bool {
         || inventory.services.iter().any(uses_socket)
 }
 
+/// Why this engine cannot be promoted beside its daemon, if it is not a manager yet.
+pub(super) fn port_conflict(inventory: &Inventory, engine_id: &str) -> Option<String> {
+    let node = |id: &str| inventory.nodes.iter().find(|node| node.id == id);
+    let engine = node(engine_id).filter(|engine| engine.manager_status.is_none())?;
+    let daemon = node(partner_id(engine)?)?.manager_status.as_ref()?;
+    skep_proto::pairing::port_conflict(engine, &daemon.addr)
+}
+
 fn uses_socket(service: &Service) -> bool {
     service.spec.as_ref().and_then(|spec| spec.task.as_deref()).is_some_and(mounts_docker_socket)
 }

@@ -5,7 +5,10 @@ use skep_proto::swarmkit::{ListTasksRequest, Node, TaskState, list_tasks_request
 use tokio::time::sleep;
 use tonic::Code;
 
-use super::{Log, POLL_INTERVAL, Runner, machines::depends_on_roles};
+use super::{
+    Log, POLL_INTERVAL, Runner,
+    machines::{depends_on_roles, port_conflict},
+};
 use crate::{
     backup::create::save,
     connect::Connection,
@@ -104,21 +107,30 @@ impl Runner {
     /// Refuses to promote nodes whose containers would have to leave managers.
     pub(super) async fn check_promotions(&mut self, goal: &Goal) -> Result<(), Failure> {
         let connection = self.session.connection.clone();
-        let (lifted, tasks) = loop {
+        let (conflict, lifted, tasks) = loop {
             let found = async {
-                let lifted = lift_workers_only(&Inventory::gather(&connection).await?);
+                let inventory = Inventory::gather(&connection).await?;
+                let lifted = lift_workers_only(&inventory);
+                let conflict = goal.back_to.iter().find_map(|id| port_conflict(&inventory, id));
                 let node_ids = goal.back_to.iter().cloned().collect();
                 let service_ids = lifted.iter().map(|(service, ..)| service.clone()).collect();
                 let filters = Filters { node_ids, service_ids, ..Filters::default() };
                 let request = connection.request(ListTasksRequest { filters: Some(filters) });
                 let tasks = connection.control().list_tasks(request).await;
-                Ok((lifted, tasks.map_err(Failure::call("list tasks"))?.into_inner().tasks))
+                Ok((
+                    conflict,
+                    lifted,
+                    tasks.map_err(Failure::call("list tasks"))?.into_inner().tasks,
+                ))
             };
             match found.await {
                 Ok(found) => break found,
                 Err(failure) => self.trouble(&failure).await?,
             }
         };
+        if let Some(conflict) = conflict {
+            return Err(Failure::Invalid(conflict));
+        }
         let runs_there = |service: &str| {
             let mut of_service = tasks.iter().filter(|task| task.service_id == service);
             of_service.any(|task| task.desired_state() <= TaskState::Running)

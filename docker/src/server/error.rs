@@ -67,6 +67,10 @@ impl IntoResponse for ApiError {
 /// Tools match on the texts, which begin as those of Go's gRPC do.
 impl From<Status> for ApiError {
     fn from(status: Status) -> ApiError {
+        // A manager that is being demoted says so a moment before the daemon's status does.
+        if status.message().starts_with("This node is not a swarm manager") {
+            return ApiError::unavailable(status.message());
+        }
         let http = http_status(status.code());
         let code = match status.code() {
             Code::Cancelled => "Canceled".to_owned(),

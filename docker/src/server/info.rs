@@ -38,12 +38,16 @@ const WARNINGS_TIME_MAX: Duration = Duration::from_secs(1);
 /// Answers for the machine; in paired mode its engine does, and only the part of the swarm is ours.
 pub async fn info(State(context): State<Arc<Context>>) -> Result<Response, ApiError> {
     let status = state::status(&context.backend).await?;
+    let mut problem = Some(status.engine_problem.clone()).filter(|problem| !problem.is_empty());
     let mut info = match &context.engine {
-        Some(engine) => engine.get_json("/info").await?,
+        // `docker node ls` and `docker stack deploy` ask for it, and do not need the engine.
+        Some(engine) => engine.get_json("/info").await.unwrap_or_else(|error| {
+            problem = Some(error.to_string());
+            machine(&status)
+        }),
         None => machine(&status),
     };
     info.insert("Swarm".to_owned(), swarm(&context.backend, &status).await);
-    let problem = Some(status.engine_problem.clone()).filter(|problem| !problem.is_empty());
     let mut problems: Vec<String> = problem.into_iter().collect();
     if is_manager(&status) && info["Swarm"]["Error"] == "" {
         problems.extend(full_networks(&context.backend).await);

@@ -52,17 +52,6 @@ const SERVICE = {
   ports: [],
   update: null,
 };
-/** @param {Record<string, string>} reachability of each */
-const managers = (reachability) => ({
-  node: Object.fromEntries(Object.keys(reachability).map((name) => [name, { ...NODE, name, role: 'manager' }])),
-  manager: Object.fromEntries(
-    Object.entries(reachability).map(([name, value]) => [
-      name,
-      { leader: name === 'm1', reachability: value, address: '' },
-    ]),
-  ),
-});
-const REACHABLE = 'reachable';
 /** A task of `s1` on `n1`. @param {number} slot @param {number} state @param {string} [message] @param {number} [at] */
 const task = (slot, state, message = '', at = Date.now()) => [
   's1',
@@ -135,30 +124,37 @@ test('a service is judged by its tasks', () => {
   }
 });
 
-test('what is wrong comes first, and says what to do', () => {
-  fill(managers({ m1: REACHABLE, m2: REACHABLE, m3: REACHABLE }));
-  assert.deepEqual(titles(), []);
-  fill(managers({ m1: REACHABLE, m2: REACHABLE }));
-  assert.deepEqual(titles(), ['warn: Two managers are weaker than one']);
-  const { node, manager } = managers({ m1: REACHABLE, m2: 'unreachable', m3: REACHABLE });
+test('a task on a node that is down does not count as running', () => {
   fill({
-    node: { ...node, n1: { ...NODE, name: 'n1', state: 'down' } },
-    manager,
-    service: { s1: { ...SERVICE, name: 'web', replicas: 1, has_health_check: false } },
+    node: { n1: { ...NODE, name: 'n1', state: 'down' } },
+    service: { s1: { ...SERVICE, name: 'db', replicas: 1 } },
     task: { t1: task(1, 512) },
-    raft: { status: { leader: '' } },
+  });
+  const service = swarm.tables.service.get('s1');
+  assert.ok(service);
+  assert.deepEqual([serviceHealth(service).level, serviceHealth(service).running], ['bad', 0]);
+});
+
+test('findings come first, and no hint says to scale a service with local data', () => {
+  const finding = { advice: 'Start it.', commands: [], objects: [] };
+  const web = { ...SERVICE, name: 'web', replicas: 1, has_health_check: false };
+  fill({
+    node: { n1: { ...NODE, name: 'n1', state: 'down' } },
+    service: { s1: web, s2: { ...web, name: 'db', has_health_check: true, has_local_data: true } },
+    finding: {
+      all: [
+        { ...finding, kind: 'node-down', is_problem: true, what: 'n1 is down', objects: ['n1'] },
+        { ...finding, kind: 'quorum-margin', is_problem: false, what: 'no manager may fail' },
+      ],
+    },
   });
   assert.deepEqual(titles(), [
-    'bad: The swarm has no leader',
-    'bad: Manager m2 cannot be reached',
-    'bad: Node n1 is down',
+    'bad: N1 is down',
+    'warn: No manager may fail',
     'hint: web has a single replica',
     'hint: web has no health check',
   ]);
-  assert.ok(
-    problems().every((problem) => !problem.action),
-    'nothing can be changed without a leader',
-  );
+  assert.equal(problems()[0].href, '/nodes/n1');
 });
 
 test('the map is as large as it fits, and knows what is where', () => {

@@ -22,6 +22,12 @@ const SHORT_TIME = 5 * MINUTE;
 /** Whether it belongs to what the service is now: it should run, or does. @param {Task} task */
 export const isCurrent = (task) => task.desired <= COMPLETE && task.state <= RUNNING;
 
+/** Its last report says nothing then. @param {Task} task */
+function isOnLostNode(task) {
+  const node = swarm.tables.node.get(task.node);
+  return node !== undefined && (node.state === 'down' || node.held);
+}
+
 const isJob = (/** @type {Service} */ service) => service.mode.endsWith('job');
 
 /** What failed in the last hour, by service. */
@@ -53,10 +59,12 @@ function healthOf(service) {
   const failures = failuresByService().get(service.id);
   let running = 0;
   let waiting = 0;
+  let lost = 0;
   /** @type {Task | undefined} */
   let stuck;
   for (const task of current) {
-    if (task.state === RUNNING) running += 1;
+    if (isOnLostNode(task)) lost += 1;
+    else if (task.state === RUNNING) running += 1;
     else if (task.state < ASSIGNED) {
       waiting += 1;
       if (task.message && now() - task.at > WAIT_MAX) stuck ??= task;
@@ -64,7 +72,15 @@ function healthOf(service) {
   }
   const done = tasks.filter((task) => task.state === COMPLETE && task.version === service.version).length;
   const wanted = service.replicas ?? current.length;
-  const numbers = { wanted, running, waiting, starting: current.length - running - waiting, done, current, failures };
+  const numbers = {
+    wanted,
+    running,
+    waiting,
+    starting: current.length - running - waiting - lost,
+    done,
+    current,
+    failures,
+  };
   const isFailing = failures !== undefined && failures.recent >= FAILURES_MAX;
   /** @type {(level: string, text: string, why?: string) => Health} */
   const health = (level, text, why = '') => ({ level, text, why, ...numbers });
@@ -75,9 +91,11 @@ function healthOf(service) {
     return health('bad', update === 'paused' ? 'update paused' : 'rollback paused', service.update?.message);
   if (isJob(service)) {
     if (done >= wanted && !current.length) return health('off', 'complete');
-    return why ? health('bad', 'job does not get on', why) : health('busy', 'job runs');
+    return why ? health('bad', 'job is not progressing', why) : health('busy', 'job runs');
   }
   if (stuck) return health('bad', 'tasks wait for a node', why);
+  if (lost) return health('bad', 'tasks on lost nodes');
+  if (service.mode === 'global' && !current.length) return health('bad', 'no suitable node');
   if (isFailing) return health('bad', 'keeps failing', why);
   if (update === 'updating') return health('busy', 'updating');
   if (update === 'rollback_started') return health('busy', 'rolling back');

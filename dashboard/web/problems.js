@@ -1,198 +1,56 @@
-// What is wrong now, and what could be better. Each rule is a function of the tables, and says what to do.
+// What is wrong now, and what could be better. The managers decide what is wrong, as for `skep doctor`; only the hints are
+// computed here.
 
 /** @import {Tables} from './swarm.js' */
 /** @import {Action} from './actions.js' */
-/** @import {Service} from './types.js' */
+/** @import {Finding, Service} from './types.js' */
 
 import { nodeActions, serviceActions } from './actions.js';
-import { nodeHealth, quorum, serviceHealth } from './health.js';
-import { now } from './live.js';
 import { path } from './route.js';
-import { computed, tasksOnNode } from './swarm.js';
-import { HOUR, RUNNING, capitalized, plural, span, time } from './words.js';
+import { computed } from './swarm.js';
+import { RUNNING, capitalized } from './words.js';
 
 /**
- * `level` is `bad` for what is wrong now, `warn` for what will be, and `hint` for what could be better.
- * @typedef {{key: string, level: string, title: string, detail: string, href: string, at?: number, action?: Action}} Problem
+ * `level` is `bad` for a problem, `warn` for a warning, and `hint` for what could be better.
+ * @typedef {{key: string, level: string, title: string, detail: string, href: string, action?: Action}} Problem
  * @typedef {(tables: Tables) => Problem[]} Rule
  */
 
-/** More objects than this with the same problem are one line. */
+/** More objects than this with the same hint are one line. */
 const SINGLE_MAX = 4;
-/** Node certificates are renewed by themselves long before. */
-const NODE_CERTIFICATE_MIN = 48 * HOUR;
-const ROOT_CERTIFICATE_MIN = 60 * 24 * HOUR;
 
 /** @param {Action[]} actions @param {string} name */
 const action = (actions, name) => actions.find((one) => one.name === name);
 
-/** @type {Rule} */
-function noLeader(tables) {
-  const raft = tables.raft.get('status');
-  if (!raft || raft.leader) return [];
-  return [
-    {
-      key: 'leader',
-      level: 'bad',
-      title: 'The swarm has no leader',
-      href: path('managers'),
-      detail: 'Containers go on, but nothing can be changed or replaced. Start managers until a majority runs.',
-    },
-  ];
-}
-
-/** @type {Rule} */
-function managers(tables) {
-  const { managers: all, reachable, margin } = quorum();
-  /** @type {Problem[]} */
-  const found = [];
-  const lost = all.filter((node) => node.manager?.reachability !== 'reachable');
-  if (lost.length) {
-    found.push({
-      key: 'managers',
-      level: 'bad',
-      href: path('managers'),
-      title:
-        lost.length === 1 ? `Manager ${lost[0].name} cannot be reached` : `${lost.length} managers cannot be reached`,
-      detail:
-        margin > 0
-          ? `The swarm can lose ${plural(margin, 'more manager')}. Start it, or replace it.`
-          : 'The swarm cannot lose another one: start it now, or replace it.',
-    });
-  } else if (all.length === 2) {
-    found.push({
-      key: 'managers',
-      level: 'warn',
-      title: 'Two managers are weaker than one',
-      href: path('managers'),
-      detail: 'If either is lost, nothing can be changed any more. Add a third one.',
-    });
-  } else if (all.length === 1 && tables.node.size > 1) {
-    found.push({
-      key: 'managers',
-      level: 'hint',
-      title: 'There is a single manager',
-      href: path('managers'),
-      detail: 'If it is lost, the swarm cannot be changed. Three managers survive the loss of one.',
-    });
-  } else if (all.length % 2 === 0 && reachable > 2) {
-    found.push({
-      key: 'managers',
-      level: 'hint',
-      title: `${all.length} managers survive no more losses than ${all.length - 1}`,
-      href: path('managers'),
-      detail: 'An odd number is better: add one, or demote one.',
-    });
+/**
+ * The page that a finding leads to, and the action that may help.
+ * @param {Finding} finding
+ * @param {Tables} tables
+ * @returns {{href: string, action?: Action}}
+ */
+function target({ kind, objects }, tables) {
+  const id = objects.length === 1 ? objects[0] : '';
+  const [service, node] = [tables.service.get(id), tables.node.get(id)];
+  if (service) {
+    const help = kind === 'service-update' ? action(serviceActions(service), 'Roll back') : undefined;
+    return { href: path('services', id), action: help };
   }
-  return found;
+  if (node)
+    return { href: path('nodes', id), action: kind === 'node-down' ? action(nodeActions(node), 'Remove') : undefined };
+  if (kind.startsWith('node')) return { href: path('nodes', '', { state: 'problems' }) };
+  if (kind.startsWith('service')) return { href: path('services') };
+  return { href: path(kind.startsWith('network') ? 'networks' : 'managers') };
 }
 
 /** @type {Rule} */
-function nodes(tables) {
-  const down = [...tables.node.values()].filter(
-    (node) => node.manager?.reachability !== 'unreachable' && ['bad', 'warn'].includes(nodeHealth(node).level),
-  );
-  if (down.length > SINGLE_MAX) {
-    return [
-      {
-        key: 'nodes',
-        level: 'bad',
-        title: `${plural(down.length, 'node')} are down or silent`,
-        href: path('nodes', '', { state: 'problems' }),
-        detail: down.some((node) => node.held)
-          ? 'So many at once look like a cut network, so their tasks are not replaced yet.'
-          : 'Their tasks run on other nodes, as far as there is room.',
-      },
-    ];
-  }
-  return down.map((node) => {
-    const left = tasksOnNode(node.id).filter((task) => task.state <= RUNNING && task.desired <= RUNNING).length;
-    return {
-      key: node.id,
-      level: 'bad',
-      title: `Node ${node.name} is ${nodeHealth(node).text}`,
-      href: path('nodes', node.id),
-      detail: `${left ? `${plural(left, 'task')} not replaced yet` : 'Its tasks were replaced'}. ${capitalized(node.message)}`,
-      at: node.updated,
-      action: action(nodeActions(node), 'Remove'),
-    };
-  });
-}
-
-/** @type {Rule} */
-function services(tables) {
-  const bad = [...tables.service.values()].filter((service) => serviceHealth(service).level === 'bad');
-  return bad.map((service) => {
-    const { text, why, running, wanted } = serviceHealth(service);
-    const actions = serviceActions(service);
-    return {
-      key: service.id,
-      level: 'bad',
-      title: `${service.name}: ${text}`,
-      href: path('services', service.id),
-      detail: `${running} of ${wanted} run. ${capitalized(why)}`,
-      at: service.update?.started ?? service.updated,
-      action: service.update ? action(actions, 'Roll back') : undefined,
-    };
-  });
-}
-
-/** @type {Rule} */
-const addresses = (tables) =>
-  (tables.shortage.get('all') ?? []).map((text) => ({
-    key: text,
-    level: 'warn',
-    title: 'A network runs out of addresses',
-    detail: text,
-    href: path('networks'),
+const findings = (tables) =>
+  (tables.finding.get('all') ?? []).map((finding, index) => ({
+    key: `${finding.kind} ${index}`,
+    level: finding.is_problem ? 'bad' : 'warn',
+    title: capitalized(finding.what),
+    detail: `${finding.advice} ${finding.commands.join('; ')}`.trim(),
+    ...target(finding, tables),
   }));
-
-/** @type {Rule} */
-function certificates(tables) {
-  /** @type {Problem[]} */
-  const found = [];
-  for (const { root_until: until } of tables.cluster.values()) {
-    if (until && until - now() < ROOT_CERTIFICATE_MIN) {
-      found.push({
-        key: 'root',
-        level: 'warn',
-        title: `The root certificate ends in ${span(until - now())}`,
-        href: path('managers'),
-        detail: 'Run skep swarm ca --rotate: the swarm goes on meanwhile.',
-      });
-    }
-  }
-  const late = [...tables.node.values()].filter(
-    ({ certificate_until: until, state }) =>
-      state === 'ready' && until && until - now() < NODE_CERTIFICATE_MIN && until - now() > 0,
-  );
-  // With a short lifetime this is how it should be.
-  if (late.length && late.length < tables.node.size / 2) {
-    found.push({
-      key: 'certificates',
-      level: 'warn',
-      title: `${plural(late.length, 'node')} did not renew the certificate`,
-      href: path('nodes'),
-      detail: `The first one ends at ${time(Math.min(...late.map((node) => node.certificate_until)))}. Check the node's log.`,
-    });
-  }
-  return found;
-}
-
-/** @type {Rule} */
-function versions(tables) {
-  const all = new Set([...tables.manager.values()].map((manager) => manager.version));
-  if (all.size < 2) return [];
-  return [
-    {
-      key: 'versions',
-      level: 'hint',
-      title: 'Managers have different versions',
-      href: path('managers'),
-      detail: `${[...all].sort().join(', ')}. Finish the upgrade.`,
-    },
-  ];
-}
 
 /** @type {Rule} */
 function room(tables) {
@@ -205,7 +63,7 @@ function room(tables) {
   return [
     {
       key: 'room',
-      level: 'warn',
+      level: 'hint',
       title: `${Math.round((100 * used) / total)} % of the memory is reserved`,
       href: path('nodes', '', { sort: 'Memory' }),
       detail: 'If a node is lost, its tasks may find no place. Add a node, or reserve less.',
@@ -244,7 +102,9 @@ function advice(key, found, what, detail, help) {
   }));
 }
 
-export const isSingle = (/** @type {Service} */ service) => service.mode === 'replicated' && service.replicas === 1;
+/** A second replica of a service with local data would start without that data. */
+export const isSingle = (/** @type {Service} */ service) =>
+  service.mode === 'replicated' && service.replicas === 1 && !service.has_local_data;
 export const isUnchecked = (/** @type {Service} */ service) =>
   !service.has_health_check && !service.mode.endsWith('job');
 
@@ -254,7 +114,7 @@ const single = (tables) =>
     'single',
     [...tables.service.values()].filter(isSingle),
     'has a single replica',
-    'It is gone for a moment whenever its node or its container ends.',
+    'It is unavailable while its task restarts.',
     (service) => action(serviceActions(service), 'Scale'),
   );
 
@@ -267,10 +127,7 @@ const unchecked = (tables) =>
     'Unless its image has one, an update goes on although the new version does not answer.',
   );
 
-/** Most severe first. @type {Rule[]} */
-const RULES = [noLeader, managers, nodes, services, addresses, certificates, room, versions, single, unchecked];
+/** The managers send the most severe findings first. @type {Rule[]} */
+const RULES = [findings, room, single, unchecked];
 
-const ORDER = ['bad', 'warn', 'hint'];
-export const problems = computed((tables) =>
-  RULES.flatMap((rule) => rule(tables)).sort((a, b) => ORDER.indexOf(a.level) - ORDER.indexOf(b.level)),
-);
+export const problems = computed((tables) => RULES.flatMap((rule) => rule(tables)));

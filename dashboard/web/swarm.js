@@ -18,6 +18,7 @@ export function emptyTables() {
     'config',
     'usage',
     'shortage',
+    'finding',
     'sample',
     'event',
     'task',

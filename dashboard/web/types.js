@@ -15,7 +15,8 @@
  * @typedef {{state: string, message: string, started: number, completed: number}} Update
  *
  * @typedef {Named & {mode: string, replicas: number | null, image: string, version: number, previous_version: number,
- *   has_previous: boolean, has_health_check: boolean, cpu: number, memory: number, constraints: string[],
+ *   has_previous: boolean, has_health_check: boolean, has_local_data: boolean,
+ * cpu: number, memory: number, constraints: string[],
  *   networks: string[], secrets: string[], configs: string[], ports: Port[], update: Update | null}} Service
  *
  * @typedef {Named & {driver: string, ingress: boolean, attachable: boolean, internal: boolean}} Network
@@ -26,6 +27,8 @@
  * @typedef {{id: string, total: number, free: number, subnets: string[], services: number, tasks: number,
  *   waits: string}} Usage
  *
+ * @typedef {{kind: string, is_problem: boolean, what: string, advice: string, commands: string[],
+ *   objects: string[]}} Finding
  * @typedef {{id: string, created: number, root_until: number, rotates_root: boolean, is_locked: boolean,
  *   address_pools: string[]}} Cluster
  *
@@ -47,7 +50,8 @@
  *   elections: number}} Sample
  *
  * @typedef {{daemon: Daemon, raft: Raft, cluster: Cluster, manager: Manager, node: SwarmNode, service: Service, network: Network,
- *   secret: Named, config: Named, usage: Usage, shortage: string[], sample: Sample, event: SwarmEvent,
+ *   secret: Named, config: Named, usage: Usage, shortage: string[], finding: Finding[],
+ * sample: Sample, event: SwarmEvent,
  *   task: Task}} Rows
  */
 export {};

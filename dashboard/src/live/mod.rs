@@ -1,6 +1,7 @@
 //! What browsers know of the swarm: `tables` has it, `rows` makes it of objects, `follow`, `poll` and `timeline` keep it up to
 //! date, `history` has the last changes. Any number of browsers cost the daemon the same as one.
 
+mod findings;
 mod follow;
 mod history;
 mod machines;
@@ -74,6 +75,7 @@ impl Live {
         tasks.spawn(follow::run(live.clone(), channel.clone()));
         tasks.spawn(timeline::run(live.clone(), backend.clone()));
         tasks.spawn(poll::ask_leader(live.clone(), backend));
+        tasks.spawn(findings::run(live.clone(), channel.clone()));
         tasks.spawn(poll::run(live.clone(), channel));
         live
     }

@@ -26,6 +26,8 @@ pub enum Kind {
     Usage,
     /// Networks that run out of addresses; one row.
     Shortage,
+    /// What `skep doctor` finds wrong; one row.
+    Finding,
     /// Numbers at a time, for plots.
     Sample,
     /// What happened.

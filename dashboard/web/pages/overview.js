@@ -35,7 +35,7 @@ const problemLine = (problem) =>
     { key: problem.key },
     glyph(problem.level),
     h('div', null, h('a', { href: problem.href }, h('bdi', null, problem.title)), h('p', null, problem.detail)),
-    problem.at ? when(problem.at) : h('span'),
+    h('span'),
     problem.action ? actionButton(problem.action, true) : h('span'),
   );
 
@@ -201,7 +201,8 @@ export function overviewPage() {
   const bad = now.filter((problem) => problem.level === 'bad').length;
   const name = leader()?.name;
   const isUsed = swarm.tables.service.size > 0;
-  const calm = isUsed ? 'Everything runs' : 'Nothing runs yet';
+  const checked = isUsed ? (now.length ? plural(now.length, 'warning') : 'Everything runs') : 'Nothing runs yet';
+  const calm = swarm.tables.finding.has('all') ? checked : 'Not checked yet';
   const title = bad ? `${plural(bad, 'problem')} now` : outage() ? 'Last known state' : calm;
   return [
     heading(

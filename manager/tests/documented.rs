@@ -1,4 +1,4 @@
-//! Checks the documentation of the daemon: operations.md must have every option of `skepd`, metrics.md exactly the
+//! Checks the documentation of the daemon: daemon.md must have every option of `skepd`, metrics.md exactly the
 //! served metrics, and alerts and dashboard may use no others.
 
 use std::{collections::BTreeSet, path::Path};
@@ -31,6 +31,7 @@ fn metric_names(text: &str) -> BTreeSet<String> {
         "skep_dispatcher_",
         "skep_log_",
         "skep_raft_",
+        "skep_root_",
         "skep_node_",
         "swarm_dispatcher_",
         "swarm_manager",
@@ -58,7 +59,7 @@ fn documented_metrics() -> BTreeSet<String> {
 
 #[test]
 fn every_option_of_the_daemon_is_documented() {
-    let page = document("docs/operations.md");
+    let page = document("docs/daemon.md");
     let command = Options::command();
     let mut missing = Vec::new();
     for command in
@@ -70,7 +71,7 @@ fn every_option_of_the_daemon_is_documented() {
             missing.extend(name.into_iter().chain(variable).filter(|name| !page.contains(name)));
         }
     }
-    assert!(missing.is_empty(), "docs/operations.md does not name {missing:?}");
+    assert!(missing.is_empty(), "docs/daemon.md does not name {missing:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

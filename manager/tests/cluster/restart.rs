@@ -1,6 +1,6 @@
 //! Restarts after all managers were killed, and managers that catch up.
 
-use std::path::Path;
+use std::{net::SocketAddr, path::Path};
 
 use skep_proto::{
     skep::{GetRaftStatusRequest, InitRequest},
@@ -104,22 +104,41 @@ async fn after_a_lost_quorum_one_manager_can_be_made_the_whole_cluster() {
     assert_eq!(status.removed_members, 2);
 }
 
+/// Restarts a stopped manager at another address, and returns that.
+async fn start_elsewhere(manager: &mut Skepd) -> SocketAddr {
+    let free = std::net::TcpListener::bind((manager.addr().ip(), 0)).unwrap().local_addr().unwrap();
+    // The last occurrence of an option applies.
+    let arguments = ["listen", "advertise"].map(|option| format!("--{option}={free}").into());
+    manager.options().arguments.extend(arguments);
+    manager.restart().await.unwrap();
+    free
+}
+
+#[tokio::test]
+async fn a_manager_with_a_new_address_can_lead() {
+    let mut cluster = cluster(3).await;
+    // It misses a write, so only a manager that has moved can be elected.
+    cluster.managers[2].kill();
+    create_surely(&cluster.managers[0], "missed").await;
+    cluster.managers[..2].iter_mut().for_each(Skepd::kill);
+    cluster.managers[2].restart().await.unwrap();
+    for moved in &mut cluster.managers[..2] {
+        start_elsewhere(moved).await;
+    }
+    // Well below the minute after which an attempt to announce the address ends.
+    let written = futures::future::join_all(
+        cluster.managers.iter().map(|own| create_surely(own, own.name())),
+    );
+    tokio::time::timeout(SETTLE_LIMIT * 3 / 4, written).await.unwrap();
+}
+
 #[tokio::test]
 async fn a_manager_can_change_its_address() {
     let mut cluster = cluster(3).await;
     let leader = cluster.leader().await.unwrap();
     let moved = (leader + 1) % 3;
     cluster.managers[moved].kill();
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let options = cluster.managers[moved].options();
-    // The last occurrence of an option applies.
-    for argument in
-        ["--listen".to_owned(), free.to_string(), "--advertise".to_owned(), free.to_string()]
-    {
-        options.arguments.push(argument.into());
-    }
-    options.environment.push(("SKEP_LOG_LEVEL".to_owned(), "info".into()));
-    cluster.managers[moved].restart().await.unwrap();
+    let free = start_elsewhere(&mut cluster.managers[moved]).await;
     let keeper = &cluster.managers[leader];
     keeper
         .wait_for("the group to know the new address", SETTLE_LIMIT, async |keeper| {

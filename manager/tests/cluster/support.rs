@@ -1,6 +1,10 @@
 //! Helpers for the cluster tests: the program, and objects to write and find.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{
+    collections::BTreeSet,
+    path::Path,
+    process::{Command, Output, Stdio},
+};
 
 use skep_proto::{
     skep::GetRaftStatusRequest,
@@ -10,6 +14,7 @@ use skep_proto::{
     },
 };
 use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd, SkepdCluster, SkepdOptions};
+use tokio::task::block_in_place;
 use tonic::{Code, Request, Status};
 
 /// The `skepd` program.
@@ -124,4 +129,20 @@ pub async fn update_node(
         spec: Some(spec),
     };
     manager.control_client().update_node(request).await.map(drop)
+}
+
+/// Runs `skep` against a manager.
+pub fn skep(manager: &Skepd, words: &[&str]) -> Output {
+    let program = skepd().with_file_name("skep");
+    assert!(program.is_file(), "skep is not built: `cargo build -p skep`, or test the workspace");
+    let mut command = Command::new(program);
+    command.args(words).env_clear().env("SKEP_SOCKET", manager.control()).stdin(Stdio::null());
+    block_in_place(|| command.output()).unwrap()
+}
+
+/// Like [`skep`], for a command that succeeds. Returns its output.
+pub fn skep_succeeds(manager: &Skepd, words: &[&str]) -> String {
+    let output = skep(manager, words);
+    assert!(output.status.success(), "{words:?}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
 }

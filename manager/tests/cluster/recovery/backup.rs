@@ -1,12 +1,6 @@
 //! Backups of running swarms, and swarms that are restored from them.
 
-use std::{
-    collections::BTreeSet,
-    path::Path,
-    process::{Command, Output, Stdio},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
 
 use skep_agent::{
     fleet::{Fleet, FleetOptions},
@@ -29,31 +23,14 @@ use skep_testkit::{
     wait,
     writers::Writers,
 };
-use tokio::task::block_in_place;
 
-use super::{unlock, wait_for_state};
-use crate::support::{cluster, create_surely, names, skepd, start};
+use super::{doctor::wait_for_finding, unlock, wait_for_state};
+use crate::support::{cluster, create_surely, names, skep, skep_succeeds, skepd, start};
 
 const WORKERS: usize = 5;
 const TASKS: usize = 40;
-/// A removed manager waits half a minute for a worker certificate before it joins again.
+/// Workers retry with a backoff, and try the lost managers too.
 const BACK_LIMIT: Duration = Duration::from_secs(120);
-
-/// Runs `skep` against a manager.
-fn skep(manager: &Skepd, words: &[&str]) -> Output {
-    let program = skepd().with_file_name("skep");
-    assert!(program.is_file(), "skep is not built: `cargo build -p skep`, or test the workspace");
-    let mut command = Command::new(program);
-    command.args(words).env_clear().env("SKEP_SOCKET", manager.control()).stdin(Stdio::null());
-    block_in_place(|| command.output()).unwrap()
-}
-
-/// Like [`skep`], for a command that succeeds. Returns its output.
-fn skep_succeeds(manager: &Skepd, words: &[&str]) -> String {
-    let output = skep(manager, words);
-    assert!(output.status.success(), "{words:?}: {output:?}");
-    String::from_utf8(output.stdout).unwrap()
-}
 
 fn path_in(folder: &tempfile::TempDir, name: &str) -> String {
     folder.path().join(name).to_str().unwrap().to_owned()
@@ -175,10 +152,10 @@ async fn a_backup_under_load_is_complete_and_consistent() {
     }
 }
 
-/// Managers of the old swarm still run, which the restored one must not compete with.
+/// A drill on a spare machine that cannot reach the swarm at first. Then recipe "Two swarms with one ID".
 #[tokio::test(flavor = "multi_thread")]
-async fn managers_from_before_a_restore_are_named_and_then_join_it() {
-    let SkepdCluster { managers } = cluster(3).await;
+async fn a_restored_copy_never_changes_the_swarm_that_still_runs() {
+    let SkepdCluster { mut managers } = cluster(3).await;
     create_surely(&managers[0], "saved").await;
     let folder = tempfile::tempdir().unwrap();
     let file = path_in(&folder, "swarm.backup");
@@ -194,20 +171,59 @@ async fn managers_from_before_a_restore_are_named_and_then_join_it() {
         assert!(!restored.state_dir().join(left).exists(), "{left}");
     }
 
-    skep_succeeds(&restored, &["backup", "restore", "--force", &file]);
+    for daemon in [&restored, &managers[0]] {
+        let said = skep_succeeds(daemon, &["backup", "restore", "--rehearse", &file]);
+        assert!(said.starts_with("The backup restores: 3 nodes"), "{said}");
+        assert!(!daemon.state_dir().join("rehearsal").exists());
+    }
+    assert_eq!(restored.status().await.unwrap().state(), DaemonState::Inactive);
+
+    // A survivor without a quorum has the newer state too.
+    managers[1..].iter().for_each(Skepd::freeze);
+    let said = String::from_utf8(skep(&restored, &["backup", "restore", &file]).stderr).unwrap();
+    assert!(said.contains("still runs: it has no leader"), "{said}");
+
+    managers[0].freeze();
+    skep_succeeds(&restored, &["backup", "restore", &file]);
+    managers.iter().for_each(Skepd::thaw);
+    for manager in [&restored, &managers[1]] {
+        wait_for_finding(manager, "duplicate-swarm", "restored from a backup").await;
+    }
     assert_eq!(names(&restored).await, ["saved".to_owned()].into());
-    restored
-        .wait_for("the others to join", BACK_LIMIT, async |restored| {
-            let nodes = restored.nodes().await.map_err(|status| status.to_string())?;
-            let managers = nodes.iter().filter(|node| node.manager_status.is_some()).count();
-            if managers == 4 { Ok(()) } else { Err(format!("{managers} managers")) }
-        })
-        .await
-        .unwrap();
     for manager in &managers {
-        assert_eq!(names(manager).await, ["saved".to_owned()].into());
-        let kept = manager.state_dir().join("removed-manager/raft/log");
-        assert!(kept.exists(), "its old log is not kept");
+        assert_eq!(names(manager).await, ["later", "saved"].map(str::to_owned).into());
+    }
+
+    // The operator decides for the restored swarm.
+    managers.iter_mut().for_each(Skepd::kill);
+    let former = &mut managers[0];
+    std::fs::rename(former.state_dir(), folder.path().join("former")).unwrap();
+    former.restart().await.unwrap();
+    former.join(&restored, &restored.keys().await.unwrap().manager_join_token).await.unwrap();
+    assert_eq!(names(former).await, ["saved".to_owned()].into());
+    super::doctor::wait_for_none_of(&restored, "duplicate-swarm").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_that_cannot_come_back_after_a_restore_are_named() {
+    for (rotates, id) in [(false, "node-unknown"), (true, "node-distrusts-root")] {
+        let mut manager = cluster(1).await.managers.remove(0);
+        let folder = tempfile::tempdir().unwrap();
+        let file = path_in(&folder, "swarm.backup");
+        skep_succeeds(&manager, &["backup", "create", &file]);
+        let worker = start("newer").await;
+        worker.join(&manager, &manager.keys().await.unwrap().worker_join_token).await.unwrap();
+        if rotates {
+            let said =
+                String::from_utf8(skep(&manager, &["swarm", "ca", "--rotate"]).stderr).unwrap();
+            assert!(said.contains("earlier backup"), "{said}");
+        }
+        manager.kill();
+        std::fs::remove_dir_all(manager.state_dir()).unwrap();
+        manager.restart().await.unwrap();
+        skep_succeeds(&manager, &["backup", "restore", &file]);
+        wait_for_finding(&manager, id, if rotates { "concerns 127." } else { "hostname: newer" })
+            .await;
     }
 }
 
@@ -238,6 +254,7 @@ async fn a_locked_swarm_stays_locked_and_a_failed_restore_leaves_nothing() {
     assert!(status.message().contains("the backup cannot be used"), "{status}");
     wait_for_state(&manager, DaemonState::Inactive).await;
     assert!(!manager.state_dir().join("certificates").exists());
+    skep_succeeds(&manager, &[&["backup", "restore", "--rehearse"], &sealed[..]].concat());
 
     let said = skep_succeeds(&manager, &[&["backup", "restore"], &sealed[..]].concat());
     assert!(said.contains("skep swarm unlock"), "{said}");

@@ -1,14 +1,16 @@
-//! Failures of managers and their recovery: each test follows the instructions in `docs/operations.md`.
+//! Failures of managers and their recovery: each test follows the instructions in `docs/recovery.md` or `docs/backup.md`.
 
 mod backup;
 mod certificates;
 mod disk_space;
+mod doctor;
 mod large_state;
 mod mounts;
 mod quorum_loss;
 mod removed_while_down;
 mod roles;
 mod root_rotation;
+mod stalled_log;
 mod state_folder;
 mod storms;
 mod unlock_key;

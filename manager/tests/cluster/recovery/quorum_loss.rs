@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use skep_proto::skep::{DaemonState, InitRequest};
-use skep_testkit::skepd_process::Skepd;
+use skep_testkit::{skepd_process::Skepd, writers::Writers};
 
 use super::{unlock, wait_for_group, wait_for_state};
-use crate::support::{create_surely, names, raft_id, start};
+use crate::support::{cluster, create_surely, names, raft_id, skep, start};
 
 /// A removed manager waits half a minute for a worker certificate before it joins again.
 const BACK_LIMIT: Duration = Duration::from_secs(120);
@@ -59,4 +59,24 @@ async fn restart_unlocked(manager: &mut Skepd, key: &str) {
     manager.restart().await.unwrap();
     wait_for_state(manager, DaemonState::Locked).await;
     unlock(manager, key).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_survivor_with_the_longest_log_keeps_every_acknowledged_write() {
+    let mut cluster = cluster(3).await;
+    // The leader needs this follower for every write.
+    cluster.managers[2].kill();
+    let writers =
+        Writers::start((0..16).map(|_| cluster.managers[0].control_client()).collect(), "load");
+    writers.acknowledged(500).await.unwrap();
+    cluster.managers[1].kill();
+    cluster.managers[0].kill();
+    let written = writers.stop().await;
+    let survivor = &mut cluster.managers[1];
+    survivor.restart().await.unwrap();
+    wait_for_state(survivor, DaemonState::Active).await;
+    let said = skep(survivor, &["swarm", "init", "--force-new-cluster", "--autolock"]);
+    assert!(String::from_utf8(said.stderr).unwrap().contains("--autolock has no effect"));
+    let kept = names(survivor).await;
+    assert!(written.acknowledged.iter().all(|name| kept.contains(name)));
 }

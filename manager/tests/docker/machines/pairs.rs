@@ -206,3 +206,40 @@ async fn a_machine_keeps_its_address_and_containers_through_recovery_after_a_tak
     create_global(machine, "sentinel", "node.role==manager");
     assert_eq!(runs(machine, &["proxy", "sentinel"])[0], before[0]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_swarm_takes_new_managers_and_can_be_handed_to_its_engines() {
+    let Some(machines) = Machine::start(2).await else { return };
+    let (first, second) = (&machines[0], &machines[1]);
+    machines.iter().for_each(|machine| machine.start_skepd(&[]));
+    first.init();
+    create_global(first, "proxy", "node.role==manager");
+    let before = runs(first, &["proxy"]);
+    first.skep(&["backup", "create", "/var/lib/swarm.backup"]).unwrap();
+    first.stop_skepd();
+    std::fs::remove_dir_all(first.host().lib_dir().join("skep")).unwrap();
+    first.start_skepd(&[]);
+    let printed = first.skep(&["backup", "restore", "/var/lib/swarm.backup"]).unwrap();
+    second.join(first, "manager");
+
+    // The first manager of a swarm has no stored certificate, which its blacklist entry must not show.
+    let (_, removal) = printed.lines().find_map(|line| line.split_once(": skep ")).unwrap();
+    first.skep(&removal.split(' ').collect::<Vec<_>>()).unwrap();
+    lists(first, &[(first, "manager"), (second, "manager")]);
+    first.skep(&["takeover", "undo", "--yes", "--to", first.host().name()]).unwrap();
+    first.engine_docker(&["service", "ls"]).unwrap();
+    assert_eq!(runs(first, &["proxy"]), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn swarm_commands_work_while_the_engine_is_down() {
+    let Some(machines) = Machine::start(1).await else { return };
+    let machine = &machines[0];
+    machine.start_skepd(&[]);
+    machine.init();
+    let id = engine_id(machine);
+    tokio::task::block_in_place(|| machine.host().stop()).unwrap();
+    assert_eq!(machine.docker(&["node", "inspect", "--format", "{{.ID}}", "self"]).unwrap(), id);
+    let warnings = machine.docker(&["info", "--format", "{{.Warnings}}"]).unwrap();
+    assert!(warnings.contains("Cannot connect to the Docker Engine"), "{warnings}");
+}

@@ -40,12 +40,15 @@ fn the_examples_in_the_readme_work() {
 
 #[test]
 fn the_examples_in_operations_work() {
-    examples_hold("docs/operations.md", &Daemon::init());
+    let daemon = Daemon::init();
+    for page in ["daemon", "commands", "troubleshooting", "maintenance", "backup"] {
+        examples_hold(&format!("docs/{page}.md"), &daemon);
+    }
 }
 
 #[test]
 fn the_examples_in_operations_that_need_workers_work() {
-    let page = "docs/operations.md";
+    let page = "docs/maintenance.md";
     let examples = examples_marked(&document(page), "console run with workers");
     hold(page, examples, &Daemon::with_workers(3));
 }
@@ -103,7 +106,17 @@ fn named(command: &mut Vec<String>, found: &mut BTreeSet<String>) {
 
 #[test]
 fn every_command_and_option_is_documented() {
-    let pages = ["operations", "services", "networks", "takeover", "stacks", "dashboard"];
+    let pages = [
+        "commands",
+        "daemon",
+        "maintenance",
+        "backup",
+        "services",
+        "networks",
+        "takeover",
+        "stacks",
+        "dashboard",
+    ];
     let pages = pages.map(|page| format!("docs/{page}.md"));
     let page: String = pages.iter().map(|page| document(page)).collect();
     let mut found = BTreeSet::new();

@@ -263,7 +263,7 @@ impl ConnectionLimits {
             Ok(Err(error)) => {
                 self.stats.handshakes_failed.fetch_add(1, Relaxed);
                 if skep_ca::distrust::is_about_root(&error) {
-                    tracing::warn!(failing = "node-distrusts-root", subject = %from.ip(), "a node and this manager have different root certificates");
+                    warn_of_other_root(from);
                 }
                 tracing::debug!(%from, "TLS handshake failed: {error}");
                 None
@@ -292,5 +292,17 @@ fn caller(
     match session.peer_certificates().and_then(<[_]>::first) {
         Some(certificate) => subject::caller(certificate, from.to_string()),
         None => Ok(Caller::anonymous(from.to_string())),
+    }
+}
+
+/// Anybody can cause this line, so the process logs only a few a second.
+fn warn_of_other_root(from: SocketAddr) {
+    const INTERVAL: Duration = Duration::from_millis(200);
+    static LOGGED_AT: parking_lot::Mutex<Option<std::time::Instant>> =
+        parking_lot::Mutex::new(None);
+    let mut logged_at = LOGGED_AT.lock();
+    if logged_at.is_none_or(|at| at.elapsed() >= INTERVAL) {
+        *logged_at = Some(std::time::Instant::now());
+        tracing::warn!(failing = "node-distrusts-root", subject = %from.ip(), "a node and this manager have different root certificates");
     }
 }

@@ -25,7 +25,13 @@ pub fn failures(facts: &Facts<'_>) -> Vec<Finding> {
             if !subjects.is_empty() {
                 what = format!("{what}; concerns {}", shortened(&subjects));
             }
-            let finding = Finding::new("", Severity::Problem, what, advice(activity));
+            // Any TLS client, such as a monitoring probe, looks like such a node.
+            let severity = if activity == "node-distrusts-root" {
+                Severity::Warning
+            } else {
+                Severity::Problem
+            };
+            let finding = Finding::new("", severity, what, advice(activity));
             found.push(
                 Finding { id: activity.to_owned().into(), ..finding }.objects([&manager.node_id]),
             );

@@ -58,8 +58,10 @@ pub fn failing_tasks(facts: &Facts<'_>) -> Vec<Finding> {
             .filter(|_| failed.len() >= FAILURES_MIN)?;
         let (name, error) =
             (names::service(service), last.status.as_ref().map_or("", |own| &own.err));
-        let what =
-            format!("service {name}: {} tasks failed within five minutes: {error}", failed.len());
+        let what = format!(
+            "service {name}: at least {} tasks failed within five minutes: {error}",
+            failed.len()
+        );
         let finding = Finding::new("service-failures", Severity::Problem, what, "Read its logs:");
         Some(finding.commands([command(["skep", "service", "logs", name])]).objects([&service.id]))
     };

@@ -3,7 +3,10 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use serde_json::{Value, json};
-use skep_proto::skep::{BackupFacts, BackupManager};
+use skep_proto::{
+    skep::{BackupFacts, BackupManager},
+    swarmkit::Cluster,
+};
 
 use super::BackupFile;
 use crate::{
@@ -47,12 +50,12 @@ impl Verify {
         let unusable = |error| self.backup.unusable(error);
         let (facts, content) = self.backup.open()?.into_content().map_err(unusable)?;
         let objects = skep_backup::decode(&facts, &content).map_err(unusable)?;
-        if objects
-            .clusters
-            .iter()
-            .filter_map(|cluster| cluster.root_ca.as_ref())
-            .any(|root| root.ca_key.is_empty())
-        {
+        let is_external = |cluster: &Cluster| {
+            let config = cluster.spec.as_ref().and_then(|spec| spec.ca_config.as_ref());
+            config.is_some_and(|config| !config.external_cas.is_empty())
+                && cluster.root_ca.as_ref().is_some_and(|root| root.ca_key.is_empty())
+        };
+        if objects.clusters.iter().any(is_external) {
             eprintln!(
                 "Warning: an external CA signs this swarm's certificates, so only single objects can be restored from this backup"
             );

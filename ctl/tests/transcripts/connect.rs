@@ -105,7 +105,15 @@ fn ports_and_ranges_can_be_published_in_both_modes() {
     );
     update(&daemon, &["--publish-rm", "80-81", "--publish-add", "mode=host,target=9000"]);
     assert_eq!(ports(&daemon), ["0->443 ingress", "53->53 host", "0->9000 host"]);
-    update(&daemon, &["--publish-rm", "target=9000,mode=ingress"]);
+    let said = daemon.skep(&[
+        "service",
+        "update",
+        "-d",
+        "--publish-rm",
+        "target=9000,mode=ingress",
+        "web",
+    ]);
+    assert!(said.contains("Warning: a value of --publish-rm matches nothing"), "{said}");
     assert_eq!(ports(&daemon).len(), 3);
     update(&daemon, &["--publish-rm", "9000", "--publish-rm", "53/udp"]);
     assert_eq!(ports(&daemon), ["0->443 ingress"]);

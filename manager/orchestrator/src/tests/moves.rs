@@ -5,8 +5,9 @@ use skep_proto::{
     ids::ServiceId,
     moves::{AtDeadline, Drain, MAX_UNAVAILABLE_LABEL, REBALANCE_LABEL, REBALANCE_ON_RETURN},
     swarmkit::{
-        GlobalService, Node, ServiceSpec, TaskState, UpdateConfig, node_spec::Availability,
-        node_status::State, service_spec::Mode, update_config::UpdateOrder,
+        GlobalService, Mount, Node, ServiceSpec, TaskState, UpdateConfig, mount,
+        node_spec::Availability, node_status::State, service_spec::Mode, task_spec::Runtime,
+        update_config::UpdateOrder,
     },
 };
 
@@ -219,8 +220,13 @@ async fn services_are_spread_again_with_the_fewest_moves() {
 #[tokio::test]
 async fn a_labelled_service_is_spread_again_when_a_node_has_come_back_to_stay() {
     let spec = with_label(replicated(4), REBALANCE_LABEL, REBALANCE_ON_RETURN);
+    let mut with_volume = spec.clone();
+    if let Some(Runtime::Container(container)) = &mut with_volume.task.as_mut().unwrap().runtime {
+        container.mounts.push(Mount { r#type: mount::Type::Volume.into(), ..Default::default() });
+    }
     let (mut world, web) = up(2, spec).await;
     let other = world.add_service("other", replicated(4)).await;
+    let db = world.add_service("db", with_volume).await;
     world.set_state("n2", State::Down).await;
     world.pass(seconds(10)).await;
     assert_eq!(
@@ -250,6 +256,7 @@ async fn a_labelled_service_is_spread_again_when_a_node_has_come_back_to_stay() 
         (world.nodes(web), world.nodes(other)),
         ("n1 n1 n2 n2".into(), "n1 n1 n1 n1".into())
     );
+    assert_eq!(world.nodes(db), "n1 n1 n1 n1", "it has local data");
     returns.abort();
 }
 

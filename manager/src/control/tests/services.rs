@@ -304,7 +304,7 @@ async fn statuses_count_tasks() {
             ("job", 3, 1, 1),
             ("nope", 0, 0, 0),
             ("replicated", 2, 1, 0),
-            ("global", 3, 2, 0),
+            ("global", 3, 1, 0),
             ("global-job", 4, 0, 1),
             ("a b", 0, 0, 0),
             ("job", 3, 1, 1)

@@ -22,7 +22,12 @@ async fn workers_that_are_lost() {
                 Disconnect(0..1),
             ],
             finding: ("service-replicas", "0 of 1"),
-            heal: &[Connect(0..1)],
+            // The drain ends although the node cannot report that its task has stopped.
+            heal: &[
+                Skep("node drain --deadline=1s worker-1"),
+                Connect(0..1),
+                Skep("node activate worker-1"),
+            ],
         },
         Fault {
             inject: &[Disconnect(1..2), Skep("swarm ca --rotate --detach")],

@@ -1,8 +1,8 @@
 //! `skep status`: what this daemon is at the moment.
 
 use std::{
-    fs,
-    os::unix::fs::FileTypeExt as _,
+    io::ErrorKind,
+    os::unix::net::UnixStream,
     path::{self, Path},
     time::Duration,
 };
@@ -59,7 +59,11 @@ impl StatusCommand {
 /// The command after which `docker` talks to the daemon, if its socket is where it is by default.
 fn docker_host(control: &Path) -> Option<String> {
     let socket = path::absolute(control.with_file_name("docker.sock")).ok()?;
-    let is_there = fs::metadata(&socket).is_ok_and(|found| found.file_type().is_socket());
+    // The file alone proves nothing: a daemon that was killed leaves it behind.
+    let is_there = match UnixStream::connect(&socket) {
+        Ok(_) => true,
+        Err(error) => error.kind() == ErrorKind::PermissionDenied,
+    };
     let address = format!("unix://{}", socket.display());
     // A path with a NUL, which cannot be quoted, does not exist.
     let address = shlex::try_quote(&address).ok().filter(|_| is_there)?;

@@ -62,6 +62,9 @@ impl Create {
     /// Creates the network and prints its id.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
         let name = self.name.clone();
+        if self.ipv6 && self.config_from.is_none() && !self.addresses.has_ipv6_subnet() {
+            eprintln!("Warning: --ipv6 adds no subnet; give an IPv6 --subnet, such as fd00::/64");
+        }
         let spec = self.spec()?;
         let request = session.connection.request(CreateNetworkRequest { spec: Some(spec) });
         let reply = session.connection.control().create_network(request).await;

@@ -111,6 +111,14 @@ fn the_default_driver_is_overlay() {
 }
 
 #[test]
+fn ipv6_without_a_subnet_of_it_is_warned_of() {
+    assert_eq!(
+        daemon().skep(&["network", "create", "--ipv6", "back"]),
+        "network1\n! Warning: --ipv6 adds no subnet; give an IPv6 --subnet, such as fd00::/64\n"
+    );
+}
+
+#[test]
 fn config_from_names_a_configuration_on_the_engines() {
     let daemon = daemon();
     daemon.skep(&["network", "create", "-d", "macvlan", "--config-from", "uplink", "lan"]);

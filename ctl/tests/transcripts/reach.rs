@@ -239,3 +239,13 @@ fn completions_need_no_daemon() {
         assert!(script.contains(expected), "{shell}: {script}");
     }
 }
+
+#[tokio::test]
+async fn status_names_the_docker_socket_only_while_it_is_served() {
+    let daemon = FakeDaemon::start(World::active());
+    let socket = tokio::net::UnixSocket::new_stream().unwrap();
+    socket.bind(daemon.socket().with_file_name("docker.sock")).unwrap();
+    assert!(!daemon.skep(&["status"]).contains("Docker API:"));
+    let _listener = socket.listen(1).unwrap();
+    assert!(daemon.skep(&["status"]).contains("Docker API:"));
+}

@@ -6,7 +6,7 @@
 mod certificates;
 mod clocks;
 pub mod constraints;
-mod engine;
+pub mod engine;
 mod machine;
 mod managers;
 mod nodes;

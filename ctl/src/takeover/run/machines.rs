@@ -1,7 +1,7 @@
 //! What the containers on the managers' machines need before an engine is demoted: the manager role, and a socket that
-//! answers swarm calls. Both come from a paired Skep manager.
+//! answers swarm calls. Both come from a paired Skep manager. And whether the demotion has ended in the engine itself.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, path::Path, time::Duration};
 
 use skep_diagnosis::finding::shortened;
 use skep_proto::{
@@ -14,8 +14,15 @@ use super::Runner;
 use crate::{
     errors::{Failure, one_line},
     objects::Stored as _,
-    takeover::{check::constraints::constrained, inventory::Inventory},
+    takeover::{
+        check::{constraints::constrained, engine},
+        inventory::Inventory,
+        observe::SwarmView,
+    },
 };
+
+/// How long the engine of this machine gets to say what it is.
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Runner {
     /// What has to happen before the next stock manager is demoted; `None` if nothing.
@@ -30,6 +37,22 @@ impl Runner {
         let allows = self.wanted.allow_socket_loss;
         let of_daemon = managers.find_map(|manager| daemon_obstacle(&inventory, manager, allows));
         Ok(of_daemon.or_else(|| service_obstacle(&inventory, allows)).map(|text| one_line(&text)))
+    }
+
+    /// What has to happen before the takeover ends; `None` if nothing. The swarm lists a demoted engine as a ready worker
+    /// while it still stops its manager, and has no session.
+    pub(super) async fn finish_obstacle(
+        &self,
+        view: &SwarmView,
+    ) -> Result<Option<String>, Failure> {
+        if view.node(&view.own).is_none_or(|own| own.partner.is_none()) {
+            return Ok(None);
+        }
+        let socket = self.session.connection.status().await?.engine_socket;
+        // An engine that does not respond was demoted as one that is down.
+        let engine = engine::ask(Path::new(&socket), ENGINE_TIMEOUT).await;
+        let wait = "wait for the Docker Engine of this machine to stop its manager; if that takes minutes, restart Docker";
+        Ok(engine.is_ok_and(|engine| engine.swarm.control_available).then(|| wait.to_owned()))
     }
 }
 

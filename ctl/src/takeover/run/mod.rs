@@ -143,7 +143,7 @@ impl Runner {
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
-            if self.must_wait_before(&step).await? {
+            if self.must_wait_before(&step, &view).await? {
                 continue;
             }
             if self.performed.as_ref() != Some(&step) {
@@ -162,14 +162,19 @@ impl Runner {
         }
     }
 
-    /// Waits a moment if the step demotes an engine whose containers are not prepared for it. Returns whether it did.
-    async fn must_wait_before(&mut self, step: &Step) -> Result<bool, Failure> {
+    /// Waits a moment if the machines are not prepared for the step. Returns whether it did.
+    async fn must_wait_before(&mut self, step: &Step, view: &SwarmView) -> Result<bool, Failure> {
         let is_allowed = self.bounds.last.is_none_or(|last| step.phase() <= last);
         let is_takeover = self.wanted.direction == Direction::Takeover;
-        if !(is_takeover && is_allowed && matches!(step, Step::Demote(_))) {
+        if !(is_takeover && is_allowed) {
             return Ok(false);
         }
-        match self.demotion_obstacle().await {
+        let obstacle = match step {
+            Step::Demote(_) => self.demotion_obstacle().await,
+            Step::SetTiming { .. } => self.finish_obstacle(view).await,
+            _ => Ok(None),
+        };
+        match obstacle {
             Ok(None) => return Ok(false),
             Ok(Some(obstacle)) => {
                 self.progress_timeout.wait(&obstacle, true)?;

@@ -57,8 +57,14 @@ const MOVED_MODULES: [(&str, &str); 5] = [
     ("scheduler", "skep_scheduler"),
 ];
 
+/// Installs the logger for the life of the process. Lines that are queued at its exit may be lost.
+#[deprecated(note = "use `install`, whose result writes the queued lines when it is dropped")]
+pub fn init(format: LogFormat, level: &str) -> Result<(), String> {
+    install(format, level).map(std::mem::forget)
+}
+
 /// Installs the logger. Fails if the level is invalid.
-pub fn init(format: LogFormat, level: &str) -> Result<Logger, String> {
+pub fn install(format: LogFormat, level: &str) -> Result<Logger, String> {
     let refused = || {
         format!(
             "--log-level {level:?} is not understood: use error, warn, info, debug or trace, also per module as in \

@@ -62,7 +62,7 @@ fn parse_and_run(activated: &ActivatedSockets) -> ExitCode {
         Some(Command::ReplaceSocket(replacement)) => return replacement.main(),
         None => (options.daemon.log_format, &options.daemon.log_level),
     };
-    let logger = match logging::init(format, level) {
+    let logger = match logging::install(format, level) {
         Ok(logger) => logger,
         Err(error) => {
             eprintln!("skepd: {error}");

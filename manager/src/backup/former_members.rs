@@ -7,7 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use skep_dispatcher::DispatcherService;
+use skep_agent::Remotes;
 use skep_objects::cluster;
 use skep_proto::{
     skep::{
@@ -69,14 +69,19 @@ pub fn set_former_members(cluster: &mut Cluster, members: &[FormerMember]) {
 }
 
 /// Looks for former members. Runs on the leader; never returns.
-pub async fn run(store: Store, group: Arc<dyn RaftGroup>, dispatcher: DispatcherService) {
+#[deprecated(note = "use `watch`, which also reports a duplicate swarm to its caller")]
+pub async fn run(store: Store, group: Arc<dyn RaftGroup>) {
+    watch(store, group, |_| {}).await;
+}
+
+/// Looks for former members, and reports after each round whether they have a leader. Runs on the leader; never returns.
+pub async fn watch(store: Store, group: Arc<dyn RaftGroup>, report: impl Fn(bool)) {
     loop {
         let members =
             cluster::get(&store.view()).map(|cluster| former_members(cluster)).unwrap_or_default();
         let found =
             join_all(members.iter().map(|member| group.announce_restore(&member.addr))).await;
-        dispatcher
-            .set_duplicate_swarm(found.contains(&FormerManager::Separate { has_leader: true }));
+        report(found.contains(&FormerManager::Separate { has_leader: true }));
         for (member, found) in members.iter().zip(found) {
             match found {
                 FormerManager::Absent => {}
@@ -116,8 +121,14 @@ pub struct FormerMembersService {
 }
 
 impl FormerMembersService {
+    /// For this manager; the remotes are not used.
+    #[deprecated(note = "use `for_manager`")]
+    pub fn new(raft: NodeHandle, _remotes: Arc<Remotes>) -> FormerMembersService {
+        FormerMembersService::for_manager(raft)
+    }
+
     /// For this manager.
-    pub fn new(raft: NodeHandle) -> FormerMembersService {
+    pub fn for_manager(raft: NodeHandle) -> FormerMembersService {
         FormerMembersService { raft }
     }
 

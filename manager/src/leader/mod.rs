@@ -94,7 +94,7 @@ pub async fn lead(context: LeaderContext) {
         () = roles::run(store.clone(), group.clone()) => {}
         () = dead_managers::run(store.clone(), group.clone()) => {}
         () = raft_timing::run(store.clone(), group.clone()) => {}
-        () = former_members::run(store.clone(), group, services.dispatcher.clone()) => {}
+        () = former_members::watch(store.clone(), group, |found| services.dispatcher.set_duplicate_swarm(found)) => {}
         () = skep_allocator::run(store.clone(), services.allocator.clone()) => {}
         () = keys::run(store.clone(), StdRng::from_os_rng()) => {}
         () = skep_orchestrator::run(store.clone(), cache, clock.clone(), StdRng::from_os_rng()) => {}

@@ -158,7 +158,7 @@ impl Frontend {
             }),
             ..self.reporter
         });
-        let former = FormerMembersService::new(raft.clone());
+        let former = FormerMembersService::for_manager(raft.clone());
         let remote = services::remote(&context, &raft_services, &admin, &diagnosis, former);
         self.services.complete(remote);
         let backup_service = BackupService::new(backups.clone());

@@ -1,6 +1,6 @@
 //! The cluster object, and updates with retries on version conflicts.
 
-use skep_docker::machines;
+use skep_client::machines;
 use skep_proto::swarmkit::{
     Cluster, ClusterSpec, KeyRotation, ListClustersRequest, Node, NodeSpec, UpdateClusterRequest,
     UpdateNodeRequest,

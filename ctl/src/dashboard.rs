@@ -9,7 +9,7 @@ use std::{
 };
 
 use skep_dashboard::{Access, Hosts, Options, Password, Skep};
-use skep_docker::server::{
+use skep_listener::{
     serve_with,
     tls::{self, TlsListener},
 };

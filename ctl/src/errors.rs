@@ -96,7 +96,7 @@ pub enum Failure {
     Problems { count: usize },
     /// The daemon ended a stream that should go on.
     #[error(transparent)]
-    StreamEnded(skep_docker::events::EventError),
+    StreamEnded(skep_client::events::EventError),
     /// The standard output does not take what is written.
     #[error("cannot write to standard output: {0}")]
     Output(#[from] io::Error),

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use serde_json::json;
-use skep_docker::{
+use skep_client::{
     backend::Backend,
     events::{EventError, EventStream, KINDS, ObjectEvent, Query},
 };

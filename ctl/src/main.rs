@@ -1,7 +1,7 @@
 //! `skep`: the operator's command line.
 //!
 //! It talks to one daemon through its control socket, in Docker's terms. `commands` lists all commands; each group has a folder or a
-//! file of its own. `fields`, `output` and `page` print objects, whose JSON is made in the crate `skep-docker`, `resolve`, `objects` and `cluster` find and update them,
+//! file of its own. `fields`, `output` and `page` print objects, whose JSON is made in the crate `skep-shapes`, `resolve`, `objects` and `cluster` find and update them,
 //! `completion` answers Tab, `errors` holds what can go wrong.
 //!
 //! Exit codes: 0 success; 1 failure; 2 usage error; 3 the request was accepted, but did not take effect in time;
@@ -51,8 +51,8 @@ mod version;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, error::ErrorKind};
-use skep_docker::{shapes, time_arg};
 use skep_input::duration;
+use skep_shapes::{self as shapes, time_arg};
 
 use crate::{commands::Arguments, errors::Failure};
 

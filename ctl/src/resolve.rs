@@ -1,6 +1,6 @@
 //! Finds the object that an operator names by its id, its name, or a unique prefix of its id, in this order.
 
-use skep_docker::machines;
+use skep_client::machines;
 use skep_proto::swarmkit::Node;
 use tonic::Code;
 

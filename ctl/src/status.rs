@@ -8,7 +8,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use skep_docker::machines::own_id;
+use skep_client::machines::own_id;
 use skep_proto::skep::{DaemonState, GetStatusRequest, GetStatusResponse, GossipPort};
 use tokio::time::{Instant, sleep};
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::stream;
 use serde::Deserialize;
 use serde_json::json;
-use skep_docker::log_stream::LogStream;
+use skep_client::log_stream::LogStream;
 use skep_proto::{
     log_notice::is_notice,
     swarmkit::{LogMessage, LogSelector, LogStream as Output, LogSubscriptionOptions},

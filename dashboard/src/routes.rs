@@ -13,7 +13,7 @@ use axum::{
 use http::{HeaderMap, HeaderValue, StatusCode, header, uri::Authority};
 use serde::Deserialize;
 use serde_json::json;
-use skep_docker::backend::Backend;
+use skep_client::backend::Backend;
 use tokio::{sync::Semaphore, task::JoinSet};
 use tonic::transport::Channel;
 use tower::ServiceExt as _;

@@ -14,6 +14,7 @@ pub mod described;
 pub mod docker_hosts;
 pub mod examples;
 pub mod log_tail;
+pub mod messages;
 pub mod network;
 pub mod packages;
 pub mod released;

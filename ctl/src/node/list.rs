@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use serde_json::{Value, json};
-use skep_docker::machines;
+use skep_client::machines;
 use skep_proto::{
     dead_managers::demoted_after,
     lost_nodes::held_reason,

@@ -1,6 +1,6 @@
 //! Nodes as the operator sees them: one for each machine.
 
-use skep_docker::machines::{self, StoredNodes};
+use skep_client::machines::{self, StoredNodes};
 use skep_proto::swarmkit::{
     GetNodeRequest, ListNodesRequest, Node, RemoveNodeRequest, UpdateNodeRequest,
     list_nodes_request::Filters,

@@ -11,8 +11,8 @@ use base64::{
     prelude::{BASE64_STANDARD, BASE64_URL_SAFE},
 };
 use serde_json::{Value, json};
-use skep_docker::image::{DOCKER_HUB_LOGIN, ImageReference};
 use skep_proto::swarmkit::{ContainerSpec, container_spec::PullOptions};
+use skep_shapes::image::{DOCKER_HUB_LOGIN, ImageReference};
 use zeroize::Zeroizing;
 
 use crate::{errors::Failure, input};

@@ -1,8 +1,8 @@
 //! `--dry-run` of a stack: what would change, field by field.
 
 use serde_json::{Value, json};
-use skep_docker::shapes;
 use skep_proto::swarmkit::NetworkSpec;
+use skep_shapes as shapes;
 
 use super::{
     live::Live,

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use serde_json::json;
-use skep_docker::{
+use skep_client::{
     backend::Backend,
     events::{EventStream, KINDS, Query},
 };

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 
 use serde_json::Value;
-use skep_docker::machines::StoredNodes as _;
-use skep_docker::shapes::inspect;
+use skep_client::machines::StoredNodes as _;
 use skep_proto::swarmkit::{Config, ListTasksRequest, Network, Node, Secret, Service, Task};
+use skep_shapes::inspect;
 use tonic::Status;
 
 use super::{contents::Contents, redact::Redactor};

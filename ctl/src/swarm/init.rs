@@ -86,7 +86,7 @@ impl Init {
              skep swarm join --token {token} {addr}\n    \
              docker swarm join --token {token} {addr}\n\n\
              To add a manager, run 'skep swarm join-token manager' and follow the instructions.",
-            skep_docker::machines::own_id(&status),
+            skep_client::machines::own_id(&status),
             token = reply.worker_join_token,
             addr = status.advertise_addr,
         ))?;

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use skep_docker::machines;
+use skep_client::machines;
 use skep_proto::{
     pairing,
     skep::{JoinRequest, LeaveRequest, TransferLeadershipRequest},

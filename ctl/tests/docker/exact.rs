@@ -2,11 +2,11 @@
 
 use serde::Serialize;
 use serde_json::Value;
-use skep_docker::shapes::{self, with_defaults};
 use skep_proto::swarmkit::{
     GetConfigRequest, GetNetworkRequest, GetSecretRequest, GetServiceRequest, GetTaskRequest,
     ListClustersRequest, ListNodesRequest, control_client::ControlClient,
 };
+use skep_shapes::{self as shapes, with_defaults};
 use skep_testkit::{docker_hosts::DockerHost, wait};
 use tokio::task::block_in_place;
 use tonic::transport::Channel;

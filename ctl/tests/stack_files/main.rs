@@ -19,7 +19,7 @@ use std::{
 
 use engine::Engine;
 use serde_json::{Value, json};
-use skep_docker::shapes;
+use skep_shapes as shapes;
 use skep_stack::{Objects, Source, load};
 use skep_testkit::{
     described::{Allowed, Described, differences, unused},

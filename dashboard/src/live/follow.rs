@@ -8,7 +8,7 @@ use std::{collections::HashSet, time::Duration};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use serde::Serialize;
-use skep_docker::backend::Backend;
+use skep_client::backend::Backend;
 use skep_proto::{
     skep::{
         TaskSummary, WatchSummariesRequest, WatchSummariesResponse,

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use skep_docker::machines::{machine_id, present};
+use skep_client::machines::{machine_id, present};
 use skep_proto::{
     pairing::{DAEMON_LABEL, label, partner_id},
     swarmkit::Node,

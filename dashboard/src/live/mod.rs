@@ -18,7 +18,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::{Stream, stream};
-use skep_docker::backend::Backend;
+use skep_client::backend::Backend;
 use tokio::{
     sync::{Notify, watch},
     task::JoinSet,

@@ -4,7 +4,7 @@
 use std::time::{Duration, SystemTime};
 
 use serde::Serialize;
-use skep_docker::backend::Backend;
+use skep_client::backend::Backend;
 use skep_proto::{
     skep::{
         DaemonState, GetRaftStatusRequest, GetRaftStatusResponse, GetStatusRequest,
@@ -128,7 +128,7 @@ fn set_daemon(live: &Live, status: &Result<GetStatusResponse, Status>) {
             },
             error: &status.error,
             version: &status.version,
-            node: skep_docker::machines::own_id(status),
+            node: skep_client::machines::own_id(status),
         },
     };
     set(live, Kind::Daemon, "status", &row);

@@ -5,7 +5,6 @@
 use std::{borrow::Cow, collections::BTreeMap, time::SystemTime};
 
 use serde::Serialize;
-use skep_docker::shapes::words;
 use skep_proto::{
     lost_nodes::held_reason,
     prost_types::Timestamp,
@@ -16,6 +15,7 @@ use skep_proto::{
         TaskSpec, TaskState, service_spec::Mode, task_spec::Runtime,
     },
 };
+use skep_shapes::words;
 
 use super::{tables::Phase, unix_ms};
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use serde::Serialize;
-use skep_docker::{
+use skep_client::{
     backend::Backend,
     events::{EventStream, ObjectEvent, Query},
 };

@@ -37,7 +37,6 @@ mod system;
 mod tasks;
 #[cfg(test)]
 mod tests;
-pub mod tls;
 mod version;
 
 use std::{convert::Infallible, path::Path, sync::Arc};
@@ -50,7 +49,8 @@ use axum::{
 };
 use http::{StatusCode, header::LOCATION};
 
-pub use serve::{serve, serve_with};
+pub use serve::serve;
+pub use skep_listener::{serve_with, tls};
 
 use self::{engine::Engine, error::ApiError};
 use crate::backend::{Backend, Swarm};

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use skep_docker::shapes::LOCAL_PLUGIN_LABEL;
 use skep_objects::{
     network::{PREDEFINED_LABEL, ingress, is_ingress},
     service::spec_needs_ingress,
@@ -15,6 +14,7 @@ use skep_proto::{
         RemoveNetworkResponse, Service,
     },
 };
+use skep_shapes::LOCAL_PLUGIN_LABEL;
 use skep_store::{By, Kind, Object, Tables, Tx, View};
 use tonic::{Response, Status};
 

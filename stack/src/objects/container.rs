@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use skep_docker::shapes::{ContainerSpec, DNSConfig, Ulimit};
+use skep_shapes::{ContainerSpec, DNSConfig, Ulimit};
 
 use super::{environment, health, mounts, references, security, stack::Stack};
 use crate::{

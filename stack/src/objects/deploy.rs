@@ -1,6 +1,6 @@
 //! How many tasks a service has, and how they are replaced.
 
-use skep_docker::shapes::{
+use skep_shapes::{
     Empty, ReplicatedJob, ReplicatedService, RestartPolicy, ServiceMode, UpdateConfig,
 };
 

@@ -1,6 +1,6 @@
 //! Health checks.
 
-use skep_docker::shapes::HealthConfig;
+use skep_shapes::HealthConfig;
 
 use crate::{Error, forms::Entry, tree::Value};
 

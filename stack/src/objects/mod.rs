@@ -1,7 +1,7 @@
 //! Makes the objects of a swarm from merged files: those that `docker stack deploy` makes, with the same names, labels and
 //! defaults.
 //!
-//! Services are made as Docker's API has them, and become messages by the rules of the API (`skep-docker`): what a client
+//! Services are made as Docker's API has them, and become messages by the rules of the API (`skep-shapes`): what a client
 //! leaves out means the same in both.
 
 mod container;

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use skep_docker::shapes::{BindOptions, Driver, Mount, TmpfsOptions, VolumeOptions};
+use skep_shapes::{BindOptions, Driver, Mount, TmpfsOptions, VolumeOptions};
 
 use super::stack::{Name, Stack};
 use crate::{

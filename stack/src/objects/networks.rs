@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use skep_docker::shapes::{IPAM, NetworkAttachmentConfig, NetworkCreate, SubnetConfig};
 use skep_proto::swarmkit::NetworkSpec;
+use skep_shapes::{IPAM, NetworkAttachmentConfig, NetworkCreate, SubnetConfig};
 
 use super::stack::{Name, Stack};
 use crate::{Error, forms::Entry, tree::Value};

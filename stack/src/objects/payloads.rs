@@ -3,8 +3,8 @@
 use std::{borrow::Cow, fs::File, io::Read as _};
 
 use prost::bytes::Bytes;
-use skep_docker::shapes::{self, Driver};
 use skep_proto::swarmkit;
+use skep_shapes::{self as shapes, Driver};
 
 use super::stack::{Name, Stack};
 use crate::{Error, forms::Entry};

@@ -1,6 +1,6 @@
 //! Secrets and configs that a service uses.
 
-use skep_docker::shapes::{ConfigReference, CredentialSpec, Empty, FileTarget, SecretReference};
+use skep_shapes::{ConfigReference, CredentialSpec, Empty, FileTarget, SecretReference};
 
 use super::stack::Stack;
 use crate::{Error, forms::Entry};

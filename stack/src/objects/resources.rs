@@ -1,6 +1,6 @@
 //! Limits and reservations, under `deploy.resources` or as the older fields of a service.
 
-use skep_docker::shapes::{
+use skep_shapes::{
     DiscreteGenericResource, GenericResource, Limit, ResourceRequirements, Resources,
 };
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use skep_docker::shapes::{AppArmorOpts, CredentialSpec, Privileges, SeccompOpts};
+use skep_shapes::{AppArmorOpts, CredentialSpec, Privileges, SeccompOpts};
 
 use crate::{
     Error,

@@ -1,10 +1,10 @@
 //! The spec of a service.
 
-use skep_docker::shapes::{
+use skep_proto::swarmkit;
+use skep_shapes::{
     Driver, EndpointSpec, Placement, PlacementPreference, Platform, PortConfig, ServiceSpec,
     SpreadOver, TaskSpec,
 };
-use skep_proto::swarmkit;
 
 use super::{container, deploy, networks, ports, resources, stack::Stack};
 use crate::{Error, forms::Entry};

@@ -10,7 +10,7 @@ use std::{
     time::SystemTime,
 };
 
-use skep_docker::{
+use skep_client::{
     backend::Backend,
     log_stream::{INCOMPLETE, LogStream},
 };

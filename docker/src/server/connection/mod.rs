@@ -14,15 +14,13 @@ use futures::FutureExt as _;
 use http::Request;
 use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use skep_listener::{HEAD_TIMEOUT, http1_builder, until_shutdown};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 pub use self::hijack::Hijacked;
 use self::stream::{ClientStream, Io};
-use super::{
-    Server,
-    serve::{HEAD_TIMEOUT, http1_builder, until_shutdown},
-};
+use super::Server;
 
 /// Serves requests until the client leaves or `shutdown`.
 pub async fn serve(

@@ -14,7 +14,10 @@ use skep_proto::{
     ids::Id,
     swarmkit::{self, WatchActionKind, WatchMessage, object::Object as Of, watch_message::Event},
 };
-use skep_testkit::requirements::skipped;
+use skep_testkit::{
+    messages::{filled::message, random, read, unexplained},
+    requirements::skipped,
+};
 use tokio::task::JoinSet;
 
 use super::{
@@ -23,10 +26,7 @@ use super::{
     manager::{Manager, Object},
     written::IMAGE,
 };
-use crate::{
-    server::Server,
-    shapes::tests::{filled::message, random, read, unexplained},
-};
+use crate::server::Server;
 
 /// Objects of each kind for each version: 10,000 in all.
 const OBJECTS: usize = 100;

@@ -14,6 +14,7 @@ use skep_proto::{
         service_spec::Mode, task_spec::Runtime,
     },
 };
+use skep_testkit::messages::{filled::message, random, read};
 
 use super::{
     ask,
@@ -24,10 +25,7 @@ use crate::{
         Server,
         version::{NEWEST, OLDEST, TEMPLATES_SINCE},
     },
-    shapes::{
-        self,
-        tests::{filled::message, random, read},
-    },
+    shapes,
 };
 
 /// An image whose digest is known.

@@ -1,13 +1,13 @@
 //! Services with fewer tasks than they should have.
 
 use skep_diagnosis::{Finding, Severity, finding::command};
-use skep_docker::shapes::words::capitalized;
 use skep_objects::{names, service::is_global};
 use skep_proto::{
     ids::ServiceId,
     skep::{ExplainResponse, TaskExplanation},
     swarmkit::{Service, TaskState, service_spec::Mode},
 };
+use skep_shapes::words::capitalized;
 use skep_store::Tables;
 
 use super::Facts;

@@ -1,18 +1,18 @@
 //! What is inspected is whole: each field that is stored shows, and where Docker's API has it.
 
-pub mod filled;
-pub mod random;
 mod refused;
 mod round_trip;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prost::Message;
 use prost_reflect::{FieldDescriptor, MessageDescriptor};
 use serde_json::Value;
+use skep_testkit::messages::{
+    filled::{KEY, Path, last_choice, leaves, message, with, without},
+    read, unexplained,
+};
 
 use super::inspect;
-use filled::{KEY, Path, last_choice, leaves, message, with, without};
 
 /// A message, the type that Docker's API has for it, and its shape.
 type Shown = (&'static str, &'static str, fn(&[u8]) -> Value);
@@ -100,19 +100,6 @@ const MORE: &[(&str, &str)] = &[
     ("Network.UpdatedAt", "what every other object has"),
     ("Cluster.TLSInfo.TrustRootDigest", "what join tokens carry"),
 ];
-
-pub fn read<M: Message + Default>(bytes: &[u8]) -> M {
-    M::decode(bytes).unwrap()
-}
-
-/// What none of the exceptions allows, and the exceptions that allow nothing.
-pub fn unexplained(found: &BTreeSet<String>, exceptions: &[(&str, &str)]) -> Vec<String> {
-    let allows = |part: &str, path: &str| format!("{path}.").contains(&format!("{part}."));
-    let unknown =
-        found.iter().filter(|path| !exceptions.iter().any(|(part, _)| allows(part, path)));
-    let unused = exceptions.iter().filter(|(part, _)| !found.iter().any(|path| allows(part, path)));
-    unknown.cloned().chain(unused.map(|(part, _)| format!("{part}: no such difference"))).collect()
-}
 
 /// The shapes of a message with every field set, one for each choice that a field needs. By the way to the choice.
 struct Shapes {

@@ -3,7 +3,8 @@
 use serde_json::json;
 use skep_proto::swarmkit;
 
-use crate::{json::read, shapes};
+use crate as shapes;
+use crate::json::read;
 
 fn service(template: serde_json::Value, more: serde_json::Value) -> String {
     let mut spec = json!({ "Name": "web", "TaskTemplate": template });

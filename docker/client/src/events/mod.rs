@@ -227,12 +227,12 @@ async fn versions(backend: &Backend, since: &Timestamp) -> Result<Versions, Stat
 }
 
 /// How long it is until `time`; zero if it is past.
-pub(crate) fn time_until(time: &Timestamp) -> Duration {
+pub fn time_until(time: &Timestamp) -> Duration {
     let time = SystemTime::try_from(*time).unwrap_or(UNIX_EPOCH);
     time.duration_since(SystemTime::now()).unwrap_or_default()
 }
 
 /// Nanoseconds since 1970.
-pub(crate) fn unix_nanos(time: Timestamp) -> i64 {
+pub fn unix_nanos(time: Timestamp) -> i64 {
     time.seconds.saturating_mul(1_000_000_000).saturating_add(time.nanos.into())
 }

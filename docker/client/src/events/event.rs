@@ -13,7 +13,7 @@ use skep_proto::{
     },
 };
 
-use crate::shapes::words;
+use skep_shapes::words;
 
 /// A change of any kind of object, in Docker's terms.
 #[derive(Clone, Debug, PartialEq)]

@@ -28,7 +28,7 @@ use self::{
     manifest::{Manifest, digest_of},
 };
 pub use self::{credentials::Credentials, manifest::Distribution};
-use crate::image::{DOCKER_HUB, ImageReference};
+use skep_shapes::image::{DOCKER_HUB, ImageReference};
 
 /// The time for all requests together, with the search for the address. Clients wait for the answer.
 const TIME_MAX: Duration = Duration::from_millis(4500);

@@ -22,7 +22,7 @@ pub use replica::Replica;
 pub use swarm::Swarm;
 
 /// The time in which a manager has to answer, as in the stock engine.
-pub(crate) const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
+pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Answers gRPC requests.
 type Services = BoxCloneSyncService<Request<Body>, Response<Body>, Status>;

@@ -12,9 +12,10 @@ use skep_proto::{
         task_spec::Runtime,
     },
 };
+use skep_testkit::messages::{filled::message, random, read};
 
-use super::{filled::message, random, read};
-use crate::{json, shapes};
+use crate as shapes;
+use crate::json;
 
 const SPECS: u64 = 100;
 

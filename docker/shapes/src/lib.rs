@@ -5,13 +5,18 @@
 //! borrow from the messages that they are made of. Fields that are newer than version 1.41 of the API say so;
 //! [`ServiceSpec::for_version`] drops them.
 //!
-//! `inspect` has what `skep … inspect` prints: these shapes, with more in them.
+//! `inspect` has what `skep … inspect` prints: these shapes, with more in them. `json` reads JSON as Go does, which
+//! clients rely on. `image` parses image references, and `time_arg` the values of `--since` and `--until`.
+
+#![forbid(unsafe_code)]
 
 mod container;
 mod defaults;
 mod endpoint;
 mod error;
+pub mod image;
 pub mod inspect;
+pub mod json;
 mod mount;
 mod network;
 mod network_status;
@@ -26,8 +31,9 @@ mod swarm;
 mod task;
 mod task_spec;
 #[cfg(test)]
-pub mod tests;
+mod tests;
 pub mod time;
+pub mod time_arg;
 mod version;
 pub mod words;
 

@@ -14,7 +14,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Deserializer};
 use zeroize::Zeroizing;
 
-use crate::image::ImageReference;
+use skep_shapes::image::ImageReference;
 
 /// Clients write the header with and without padding.
 const BASE64_URL: GeneralPurpose = GeneralPurpose::new(
@@ -46,7 +46,7 @@ impl Credentials {
     /// Reads the header; nothing if it has no credentials.
     pub fn read(header: &str) -> Option<Credentials> {
         let json = Zeroizing::new(BASE64_URL.decode(header.trim()).ok()?);
-        let read: Credentials = crate::json::read(&json).ok()?;
+        let read: Credentials = skep_shapes::json::read(&json).ok()?;
         let is_empty = read.username.is_empty()
             && read.identitytoken.is_empty()
             && read.registrytoken.is_empty();

@@ -30,18 +30,18 @@ impl Backend {
     }
 
     /// The local replica, while a manager runs in this process.
-    pub(crate) fn replica(&self) -> Option<Replica> {
+    pub fn replica(&self) -> Option<Replica> {
         (self.replica)()
     }
 
     /// A backend that reads objects from the local replica, if there is one.
-    pub(crate) fn stale(&self) -> Backend {
+    pub fn stale(&self) -> Backend {
         let replica = self.replica.clone();
         self.clone().with_leading(move || replica().map(|replica| replica.control))
     }
 
     /// Reads from the leader if it answers promptly. Otherwise reads from the local replica, and returns the reason too.
-    pub(crate) async fn control_or_stale(&self) -> (Swarm, Option<Status>) {
+    pub async fn control_or_stale(&self) -> (Swarm, Option<Status>) {
         match self.check_leader().await {
             Ok(()) => (self.control(), None),
             Err(reason) => (self.stale().control(), Some(reason)),
@@ -49,7 +49,7 @@ impl Backend {
     }
 
     /// Fails unless the local manager has a leader that answers promptly.
-    pub(crate) async fn check_leader(&self) -> Result<(), Status> {
+    pub async fn check_leader(&self) -> Result<(), Status> {
         let Some(Replica { leader, .. }) = self.replica() else { return Ok(()) };
         leader?;
         let mut swarm = self.control();

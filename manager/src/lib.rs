@@ -33,6 +33,7 @@ pub mod node;
 pub mod options;
 pub mod pairing;
 pub mod query;
+pub mod random;
 pub mod roles;
 pub mod scheduling;
 pub mod socket_mounts;

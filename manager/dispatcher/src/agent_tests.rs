@@ -119,6 +119,7 @@ impl Swarm {
             store: store.clone(),
             group: Arc::new(TestGroup::of(&["manager1"])),
             node_id: "manager1".parse().unwrap(),
+            clock: skep_ca::Clock::manual(std::time::UNIX_EPOCH),
             seed: 1,
             metrics: DispatcherMetrics::default(),
         });

@@ -11,6 +11,7 @@ use std::{
 
 use parking_lot::Mutex;
 use rand::{SeedableRng, rngs::StdRng};
+use skep_ca::Clock;
 use skep_objects::{
     cluster,
     node::{is_ours, runs_tasks},
@@ -52,6 +53,7 @@ pub(super) struct Leadership {
     pub group: Arc<dyn RaftGroup>,
     /// This manager's node: reports are stamped with it.
     pub own_node: String,
+    pub clock: Clock,
     pub sessions: Sessions,
     pub liveness: Mutex<Liveness>,
     pub reports: Mutex<Reports>,
@@ -84,6 +86,7 @@ impl Leadership {
             store: config.store.clone(),
             group: config.group.clone(),
             own_node: config.node_id.to_string(),
+            clock: config.clock.clone(),
             sessions: Sessions::default(),
             liveness: Mutex::new(lives_at_start(&view)),
             reports: Mutex::default(),
@@ -394,6 +397,7 @@ mod tests {
             store: Store::system(),
             group: Arc::new(TestGroup::of(&["manager1"])),
             node_id: "manager1".parse().unwrap(),
+            clock: skep_ca::Clock::manual(std::time::UNIX_EPOCH),
             seed: 1,
             metrics: DispatcherMetrics::default(),
         };

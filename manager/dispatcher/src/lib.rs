@@ -55,6 +55,7 @@ use std::sync::{
 };
 
 use arc_swap::ArcSwapOption;
+use skep_ca::Clock;
 use skep_proto::ids::NodeId;
 use skep_raft_group::RaftGroup;
 use skep_store::Store;
@@ -77,6 +78,8 @@ pub struct DispatcherConfig {
     pub group: Arc<dyn RaftGroup>,
     /// This manager's node, which signs status reports.
     pub node_id: NodeId,
+    /// The wall clock. Unlike the monotonic clock, it shows that the machine was suspended.
+    pub clock: Clock,
     /// Decides session ids and the jitter of periods.
     pub seed: u64,
     /// The metrics.

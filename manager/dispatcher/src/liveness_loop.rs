@@ -1,6 +1,6 @@
 //! Acts on the nodes that stayed silent.
 
-use std::{sync::atomic::Ordering::Relaxed, time::SystemTime};
+use std::sync::atomic::Ordering::Relaxed;
 
 use skep_objects::cluster;
 use skep_proto::{
@@ -30,11 +30,11 @@ pub(super) async fn sweep(leadership: &Leadership) {
     let mut ticks = interval(SWEEP_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut lateness = Lateness::default();
-    let mut last = (Instant::now(), SystemTime::now());
+    let mut last = (Instant::now(), leadership.clock.now());
     loop {
         leadership.metrics.held_nodes.set(leadership.liveness.lock().held() as i64);
         ticks.tick().await;
-        let now = (Instant::now(), SystemTime::now());
+        let now = (Instant::now(), leadership.clock.now());
         let (steady, wall) = (now.0 - last.0, now.1.duration_since(last.1).unwrap_or_default());
         last = now;
         match lateness.sweep(&leadership.listening_time, steady, wall) {

@@ -62,6 +62,7 @@ impl Swarm {
             store: store.clone(),
             group: group.clone(),
             node_id: "manager".parse().unwrap(),
+            clock: skep_ca::Clock::manual(std::time::UNIX_EPOCH),
             seed: 1,
             metrics: Default::default(),
         });

@@ -22,7 +22,7 @@ use skep_store::Store;
 use tokio::sync::watch;
 
 pub use self::{ca_service::CaService, node_ca_service::NodeCaService};
-use crate::control::CaChange;
+use crate::{control::CaChange, random::RandomSource};
 
 /// The authority of one manager: its services answer on every manager, its loops run on the leader.
 #[derive(Clone)]
@@ -30,24 +30,29 @@ pub struct Authority {
     store: Store,
     security: SecurityConfig,
     clock: Clock,
+    random: RandomSource,
     /// Whether the signing loop is running, here on the leader.
     signing: Arc<watch::Sender<bool>>,
 }
 
 impl Authority {
     /// For the manager with this store and identity. The cluster is the one that the identity is of.
-    pub fn new(store: Store, security: SecurityConfig, clock: Clock) -> Authority {
-        Authority { store, security, clock, signing: Arc::new(watch::Sender::new(false)) }
+    pub fn new(
+        store: Store,
+        security: SecurityConfig,
+        clock: Clock,
+        random: RandomSource,
+    ) -> Authority {
+        Authority { store, security, clock, random, signing: Arc::new(watch::Sender::new(false)) }
     }
 
     /// Signs pending requests while this manager leads. Never returns; safe to drop: the next leader continues.
-    pub async fn sign(&self) {
-        signer::run(self.store.clone(), self.security.clone(), self.clock.clone(), &self.signing)
-            .await;
+    pub async fn sign(self) {
+        signer::run(self.store, self.security, self.clock, &self.signing).await;
     }
 
     /// Carries out root rotations while this manager leads. Never returns; safe to drop: the next leader continues.
-    pub async fn rotate(&self) {
+    pub async fn rotate(self) {
         rotation::run(self.store.clone(), self.cluster_id()).await;
     }
 

@@ -77,7 +77,7 @@ impl NodeCa for NodeCaService {
                     tx.update(node)?
                 }
                 CertificateRequest::First { role, availability } => {
-                    let mut rng = rand::rng();
+                    let mut rng = self.authority.random.rng();
                     let mut attempt = 1;
                     loop {
                         let (id, csr) = (NodeId::random(&mut rng), request.csr.clone());

@@ -99,7 +99,8 @@ impl Bench {
         };
         let created = store.update(|tx| tx.create(cluster).and_then(|_| tx.create(node)));
         created.await.unwrap();
-        let authority = Authority::new(store.clone(), security, clock.clone());
+        let random = crate::random::RandomSource::new(rand::SeedableRng::seed_from_u64(1));
+        let authority = Authority::new(store.clone(), security, clock.clone(), random);
         Bench { store, clock, root, cluster_id, own, authority, _solo: solo }
     }
 
@@ -117,12 +118,12 @@ impl Bench {
 
     fn signing(&self) -> Running {
         let authority = self.authority.clone();
-        Running(tokio::spawn(async move { authority.sign().await }))
+        Running(tokio::spawn(authority.sign()))
     }
 
     fn rotating(&self) -> Running {
         let authority = self.authority.clone();
-        Running(tokio::spawn(async move { authority.rotate().await }))
+        Running(tokio::spawn(authority.rotate()))
     }
 
     async fn issue(

@@ -25,7 +25,7 @@ mod tests;
 
 use std::{sync::Arc, time::Duration};
 
-use rand::{SeedableRng as _, rngs::StdRng};
+use rand::rngs::StdRng;
 use skep_ca::Clock;
 use skep_store::Store;
 use tokio::{sync::watch, time::timeout};
@@ -66,8 +66,8 @@ impl LogBroker {
 
 /// Serves logs while this manager leads. Start it after the election, one instance at a time. Never returns. When it
 /// is dropped, all streams end with an error.
-pub async fn run(broker: LogBroker) {
-    let term = Term::begin(broker.store.clone(), broker.clock.clone(), StdRng::from_os_rng());
+pub async fn run(broker: LogBroker, rng: StdRng) {
+    let term = Term::begin(broker.store.clone(), broker.clock.clone(), rng);
     let serving = Serving { broker, term };
     serving.broker.term.send_replace(Some(serving.term.clone()));
     serving.term.follow_store().await;

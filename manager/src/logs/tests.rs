@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream::BoxStream};
+use rand::SeedableRng as _;
 use skep_api::{Caller, caller::CallerKind};
 use skep_ca::Clock;
 use skep_proto::log_notice;
@@ -43,7 +44,7 @@ impl Running {
             store.update(|tx| tx.create(task)).await.unwrap();
         }
         let broker = LogBroker::new(store.clone(), Clock::manual(std::time::UNIX_EPOCH));
-        let task = tokio::spawn(run(broker.clone()));
+        let task = tokio::spawn(run(broker.clone(), StdRng::seed_from_u64(1)));
         Running { store, broker, task, _solo: solo }
     }
 
@@ -505,7 +506,7 @@ async fn a_change_of_leader_ends_all_streams_with_a_reason() {
     let broker = running.broker.clone();
     let next = tokio::spawn(async move {
         sleep(Duration::from_secs(1)).await;
-        run(broker).await;
+        run(broker, StdRng::seed_from_u64(2)).await;
     });
     drop(running.listen("a").await);
     next.abort();

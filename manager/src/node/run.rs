@@ -68,7 +68,9 @@ pub async fn run(
                     };
                     tokio::select! {
                         () = lost => {}
-                        () = leader::lead(context.clone()) => warn!("the control loops ended early"),
+                        name = leader::lead(context.clone()) => {
+                            warn!(name, "a control loop returned unexpectedly; restarting all loops");
+                        }
                     }
                     info!("this manager is no longer the leader");
                 }

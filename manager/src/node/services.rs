@@ -1,6 +1,5 @@
-//! Which services stand behind the two doors of a manager.
+//! The services of a manager's two listeners.
 
-use rand::{SeedableRng as _, rngs::StdRng};
 use skep_api::{Health, RaftServices};
 use skep_proto::{
     skep::{
@@ -69,7 +68,7 @@ pub fn control(context: &ManagerContext) -> ControlService {
         context.store.clone(),
         context.group.clone(),
         context.services.authority.ca_change(),
-        StdRng::from_os_rng(),
+        context.random.rng(),
     )
 }
 
@@ -86,7 +85,7 @@ fn common(
         .add_service(LogsServer::new(context.services.logs.clone()))
         .add_service(ResourceAllocatorServer::new(AttachmentService::new(
             context.store.clone(),
-            StdRng::from_os_rng(),
+            context.random.rng(),
         )))
         .add_service(CaServer::new(context.services.authority.ca_service()))
         .add_service(NodeCaServer::new(context.services.authority.node_ca_service()))

@@ -54,6 +54,7 @@ impl Running {
             store: store.clone(),
             group: group.clone(),
             node_id: "manager1".parse().unwrap(),
+            clock: skep_ca::Clock::manual(std::time::UNIX_EPOCH),
             seed: 1,
             metrics: DispatcherMetrics::default(),
         });

@@ -31,17 +31,19 @@ use crate::{
         services,
         watchdog::Watchdog,
     },
+    random::RandomSource,
 };
 
 /// How long a manager that ends waits for the last answers of its listener. If the process ended before, a follower could
 /// not tell that the write which it forwarded was refused, and would not take it to the next leader.
-const LAST_ANSWERS_TIME_MAX: Duration = Duration::from_millis(500);
+const LAST_ANSWERS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The parts of a manager that exist before its raft node. The remote listener is one of them, because the leader dials back
 /// while this manager joins.
 pub struct Frontend {
     pub security: SecurityConfig,
     pub clock: Clock,
+    random: RandomSource,
     pub store: Store,
     /// Connections to the other managers.
     pub pool: ChannelPool,
@@ -79,7 +81,8 @@ impl Frontend {
         })?;
         let raft_runtime = raft_thread.runtime().clone();
         let store_clock = clock.clone();
-        let store = Store::new(Arc::new(move || store_clock.now()), StdRng::from_os_rng());
+        let random = RandomSource::new(StdRng::from_os_rng());
+        let store = Store::new(Arc::new(move || store_clock.now()), random.rng());
         let pool = ChannelPool::new(Arc::new(security.clone()));
         let leader = DeferredLeader::default();
         let identity = Arc::new(NodeIdentity::new(security.clone(), advertise.clone()));
@@ -103,6 +106,7 @@ impl Frontend {
         Ok(Frontend {
             security,
             clock,
+            random,
             store,
             pool,
             advertise,
@@ -129,7 +133,7 @@ impl Frontend {
         availability: Availability,
         stop: CancellationToken,
     ) -> (Arc<Manager>, ManagerTask) {
-        let Frontend { security, clock, store, pool, .. } = self;
+        let Frontend { security, clock, random, store, pool, .. } = self;
         let RunningRaft { raft, services: raft_services, leadership, refusals } = running;
         let own = security.identity();
         self.leader.complete(RaftLeader::new(raft.clone()));
@@ -145,9 +149,9 @@ impl Frontend {
         tokio::spawn(stop.clone().run_until_cancelled_owned(gossip));
 
         let admin = RaftAdminService::new(raft.clone(), store.clone(), pool.clone());
-        let services = LeaderServices::new(&store, &group, &security, &clock);
+        let services = LeaderServices::new(&store, &group, &security, &clock, &random);
         let backups = BackupSource::new(raft.clone(), store.clone(), clock.clone());
-        let context = ManagerContext { store: store.clone(), group, clock, services };
+        let context = ManagerContext { store: store.clone(), group, clock, random, services };
         let diagnosis = DiagnosisService::new(Reporter {
             manager: Some(ManagerParts {
                 raft: admin.clone(),
@@ -207,7 +211,7 @@ impl Frontend {
             raft_services.stop();
             drop(listening);
             // Streams may stay open for longer.
-            let _ = timeout(LAST_ANSWERS_TIME_MAX, listener).await;
+            let _ = timeout(LAST_ANSWERS_TIMEOUT, listener).await;
             exit
         });
         (manager, ManagerTask { task, stop })

@@ -1,0 +1,32 @@
+//! The list of the leader's control loops.
+
+use super::{LeaderServices, ManagerContext, dead_managers, lifecycle::Loop, raft_timing};
+use crate::{backup::former_members, keys, logs, roles};
+
+/// The loops of one leadership, one per line. A loop gets the time and random numbers only from its arguments.
+#[rustfmt::skip]
+pub(super) fn all(context: &ManagerContext) -> Vec<Loop> {
+    let LeaderServices { dispatcher, logs: broker, authority, allocator } = &context.services;
+    let store = || context.store.clone();
+    let group = || context.group.clone();
+    let clock = || context.clock.clone();
+    let rng = || context.random.rng();
+    let sessions = dispatcher.clone();
+    let report_duplicate = move |found| sessions.set_duplicate_swarm(found);
+    vec![
+        Loop::spawned("dispatcher", skep_dispatcher::run(dispatcher.clone())),
+        Loop::new("logs", logs::run(broker.clone(), rng())),
+        Loop::new("roles", roles::run(store(), group())),
+        Loop::new("dead-managers", dead_managers::run(store(), group())),
+        Loop::new("raft-timing", raft_timing::run(store(), group())),
+        Loop::new("former-members", former_members::watch(store(), group(), report_duplicate)),
+        Loop::new("allocator", skep_allocator::run(store(), allocator.clone())),
+        Loop::new("network-keys", keys::run(store(), rng())),
+        Loop::new("orchestrator", skep_orchestrator::run(store(), allocator.cache(), clock(), rng())),
+        Loop::new("rebalance-on-return", skep_orchestrator::rebalance_on_return(store(), clock())),
+        Loop::new("scheduler", skep_scheduler::run(store(), clock())),
+        Loop::new("constraint-enforcer", skep_scheduler::enforcer::run(store())),
+        Loop::new("certificate-signer", authority.clone().sign()),
+        Loop::new("root-rotation", authority.clone().rotate()),
+    ]
+}

@@ -2,9 +2,9 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use time::OffsetDateTime;
 use serde::{Serialize, Serializer};
 use skep_proto::prost_types::Timestamp;
+use time::OffsetDateTime;
 
 /// How long ago `then` was, by this machine's clock.
 pub fn ago(then: &Timestamp) -> String {

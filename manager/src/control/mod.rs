@@ -9,17 +9,16 @@
 
 mod ca_change;
 mod cluster;
-mod config;
 pub mod errors;
 mod extension;
 mod filters;
 mod network;
 mod network_status;
 mod node;
+pub(crate) mod payload;
 pub(crate) mod redact;
 mod resource;
 mod rpc;
-mod secret;
 mod service;
 mod task;
 #[cfg(test)]

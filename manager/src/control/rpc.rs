@@ -4,8 +4,9 @@ use skep_proto::swarmkit::{self, control_server::Control};
 use tonic::{Request, Response, Status};
 
 use super::{
-    ControlService, cluster, config, extension, network, node, resource, secret, service, task,
-    volume,
+    ControlService, cluster, extension, network, node,
+    payload::{config, secret},
+    resource, service, task, volume,
 };
 
 /// Each row: the method, its request and response, and the function behind it.

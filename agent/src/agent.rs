@@ -3,13 +3,13 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use rand::{SeedableRng, rngs::StdRng};
+use rand::{Rng as _, SeedableRng, rngs::StdRng};
+use skep_ca::backoff::{Backoff, Policy};
 use skep_proto::swarmkit::{Node, NodeDescription, SessionMessage};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    backoff::Backoff,
     connector::{Connection, Connector},
     executor::Executor,
     identity::IdentityEvents,
@@ -17,6 +17,15 @@ use crate::{
     remotes::Remotes,
     reports::Reporter,
     session::{self, LastSeen, Redescribe, SessionError},
+};
+
+/// Delays between registrations, with the same steps as SwarmKit's agents. They are fully random, so that agents that lost
+/// the same manager do not reconnect at the same time.
+const BACKOFF: Policy = Policy {
+    first: Duration::from_millis(100),
+    increment: Duration::from_millis(100),
+    max: Duration::from_secs(8),
+    jitter: 1.0,
 };
 
 /// Settings of an agent.
@@ -140,7 +149,7 @@ impl Agent {
     }
 
     async fn sessions(&self) {
-        let mut backoff = Backoff::default();
+        let mut backoff = Backoff::new(BACKOFF);
         let mut resume = String::new();
         loop {
             tokio::time::sleep(self.delay(&backoff)).await;
@@ -172,7 +181,7 @@ impl Agent {
         let ended = session::serve(&self.context, channel, resume, description).await;
         let registered = self.context.state.borrow().session_id != before || ended.is_ok();
         if registered {
-            backoff.worked();
+            backoff.reset();
             self.context.connector.observe(&via, true);
         }
         if ended.is_err() {
@@ -182,6 +191,19 @@ impl Agent {
     }
 
     fn delay(&self, backoff: &Backoff) -> Duration {
-        backoff.delay(&mut *self.rng.lock())
+        backoff.delay(self.rng.lock().random())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_backoff_has_the_steps_of_swarmkits_agents() {
+        let mut backoff = Backoff::new(BACKOFF);
+        let steps = [(); 9].map(|()| backoff.failed().as_millis());
+        assert_eq!(steps, [100, 300, 700, 1_500, 3_100, 6_300, 8_000, 8_000, 8_000]);
+        assert_eq!(backoff.delay(0.0), Duration::ZERO);
     }
 }

@@ -9,7 +9,6 @@
 #![warn(missing_docs)]
 
 mod agent;
-mod backoff;
 pub mod connector;
 mod deprecated;
 pub mod description;

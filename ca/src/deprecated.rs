@@ -78,3 +78,45 @@ pub mod token {
         crate::token::matches(stored, presented)
     }
 }
+
+pub mod schedule {
+    #![allow(deprecated, reason = "the implementation of a deprecated type")]
+
+    use std::time::Duration;
+
+    use crate::{backoff, renewal::schedule::BACKOFF};
+
+    /// The backoff of certificate renewals. Replaced by [`backoff::Backoff`].
+    #[deprecated(note = "use `backoff::Backoff`")]
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    pub struct Backoff(backoff::Backoff);
+
+    // The jitter of its policy is a constant, and no NaN.
+    impl Eq for Backoff {}
+
+    impl Default for Backoff {
+        fn default() -> Backoff {
+            Backoff(backoff::Backoff::new(BACKOFF))
+        }
+    }
+
+    impl Backoff {
+        /// Counts a failure.
+        pub fn failed(&mut self) {
+            self.0.failed();
+        }
+
+        /// Consecutive failures.
+        pub fn failures(self) -> u32 {
+            self.0.failures()
+        }
+
+        /// The delay before the next attempt. `random` is uniform in 0..1.
+        pub fn delay(mut self, random: f64) -> Duration {
+            if self.failures() == 0 {
+                self.failed();
+            }
+            self.0.delay(random)
+        }
+    }
+}

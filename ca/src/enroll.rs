@@ -16,6 +16,7 @@ use tonic::{Code, Status, transport::Channel};
 use crate::{
     Clock, Credentials, Identity, JoinToken, Kek, NodeKey, PeerName, Role, RootCa, RootDigest,
     SecurityConfig, UnlockKey,
+    backoff::{Backoff, Policy},
     connect::{ConnectError, Dial},
     key::KeyError,
     root::{RootError, VerifyError},
@@ -285,7 +286,7 @@ async fn wait_for(
     node_id: &str,
     csr: &Bytes,
 ) -> Result<Bytes, EnrollError> {
-    let mut backoff = POLL_BACKOFF_MIN;
+    let mut backoff = Backoff::new(Policy::doubling(POLL_BACKOFF_MIN, POLL_BACKOFF_MAX));
     let mut unanswered = 0;
     let mut answers_to_another = 0;
     loop {
@@ -326,8 +327,7 @@ async fn wait_for(
                 }
             }
         }
-        tokio::time::sleep(backoff).await;
-        backoff = (backoff * 2).min(POLL_BACKOFF_MAX);
+        tokio::time::sleep(backoff.failed()).await;
     }
 }
 

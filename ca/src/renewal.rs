@@ -13,6 +13,7 @@ use tokio::sync::watch;
 pub use crate::deprecated::renewal::*;
 use crate::{
     CertificateFolder, KeyFile, Role, RootCa, SecurityConfig,
+    backoff::Backoff,
     enroll::{self, EnrollError, Managers},
     error_text::chain,
     files::FileError,
@@ -20,7 +21,6 @@ use crate::{
     root::RootError,
     tls::SecurityError,
 };
-use schedule::Backoff;
 
 /// A role change arrives as several events. Wait for all of them before the request.
 const SETTLE: Duration = Duration::from_millis(500);
@@ -89,7 +89,7 @@ pub async fn run(
 ) {
     let key_file = key_file.into();
     let mut requests = renewals.0.subscribe();
-    let mut backoff = Backoff::default();
+    let mut backoff = Backoff::new(schedule::BACKOFF);
     let mut served = 0;
     loop {
         let request = *requests.borrow_and_update();
@@ -113,7 +113,7 @@ pub async fn run(
         tokio::select! {
             () = pause => {}
             _ = requests.changed() => {
-                backoff = Backoff::default();
+                backoff.reset();
                 continue;
             }
         }
@@ -121,7 +121,7 @@ pub async fn run(
         match renew(&security, key_file.as_ref(), &*managers, remote_only, request.role).await {
             Ok(()) => {
                 served = request.forced;
-                backoff = Backoff::default();
+                backoff.reset();
                 tracing::info!(identity = ?security.identity(), "node certificate renewed");
             }
             Err(error) => {

@@ -6,7 +6,6 @@
 //!
 //! Messages are not retried or stored. Raft compensates for lost messages if it is told of them.
 
-mod backoff;
 mod frames;
 mod outbox;
 mod payloads;
@@ -36,10 +35,9 @@ use tokio::{
 };
 use tonic::Status;
 
-pub use backoff::BACKOFF_MAX;
 pub use outbox::{OUTBOX_BYTES_MAX, OUTBOX_MESSAGES_MAX};
 pub use payloads::StockPayloads;
-pub use peer::SEND_TIMEOUT;
+pub use peer::{BACKOFF_MAX, SEND_TIMEOUT};
 pub use probe::{ManagerKind, PROBE_TIMEOUT, knows_learners, manager_kind, probe};
 pub use refusal::{Refusal, RefusalReason};
 pub use reports::Reports;

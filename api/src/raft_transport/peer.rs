@@ -10,6 +10,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use skep_ca::backoff::{Backoff, Policy};
 use skep_proto::{
     raftpb::{self, MessageType},
     skep::raft_stream_client::RaftStreamClient,
@@ -21,7 +22,6 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status, transport::Channel};
 
 use super::{
-    backoff::Backoff,
     frames::{Frames, Link},
     outbox::{Dropped, Outbox},
     payloads::StockPayloads,
@@ -40,6 +40,10 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 const STALL_CHECK: Duration = Duration::from_secs(1);
 /// Time for sending the last messages to a removed member; the same as SwarmKit's.
 const DRAIN: Duration = Duration::from_secs(16);
+/// The maximum delay between attempts to reach a peer; the same as SwarmKit's.
+pub const BACKOFF_MAX: Duration = Duration::from_secs(8);
+/// The first delay is about the time that a manager needs to restart.
+const BACKOFF: Policy = Policy::doubling(Duration::from_millis(50), BACKOFF_MAX);
 
 /// Returns the address of a reachable member that can be asked for others' addresses.
 pub(super) type Resolvers = Arc<dyn Fn() -> Option<String> + Send + Sync>;
@@ -212,7 +216,7 @@ impl Peer {
         reports: Arc<dyn Reports>,
         resolvers: Resolvers,
     ) {
-        let mut backoff = Backoff::new();
+        let mut backoff = Backoff::new(BACKOFF);
         let mut stock = false;
         while poll_fn(|cx| self.outbox.poll_filled(cx)).await {
             let addr = self.addr();
@@ -254,7 +258,7 @@ impl Peer {
                 // A peer that has just stopped responding has not moved yet.
                 self.resolve_addr(&pool, &resolvers).await;
             }
-            self.pause(backoff.next(), &addr, &status).await;
+            self.pause(backoff.failed(), &addr, &status).await;
         }
     }
 

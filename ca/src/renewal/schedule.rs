@@ -2,13 +2,18 @@
 
 use std::time::{Duration, SystemTime};
 
+use crate::backoff::Policy;
+#[allow(deprecated, reason = "its former path")]
+pub use crate::deprecated::schedule::Backoff;
+
 /// Renewals happen at a random point between these fractions of a certificate's lifetime. So the nodes of a cluster do
 /// not renew at the same time, and a failed renewal can be retried.
 const EARLIEST: f64 = 0.5;
 const LATEST: f64 = 0.8;
 
-const BACKOFF_MIN: Duration = Duration::from_secs(5);
-const BACKOFF_MAX: Duration = Duration::from_secs(3600);
+/// Retries of a failed renewal.
+pub(crate) const BACKOFF: Policy =
+    Policy { jitter: 0.5, ..Policy::doubling(Duration::from_secs(5), Duration::from_secs(3600)) };
 
 /// Time from `now` until the next renewal; zero if it is overdue. `random` is uniform in 0..1.
 pub fn until_renewal(
@@ -20,31 +25,6 @@ pub fn until_renewal(
     let life = not_after.duration_since(not_before).unwrap_or_default();
     let at = not_before + life.mul_f64(EARLIEST + (LATEST - EARLIEST) * random.clamp(0.0, 1.0));
     at.duration_since(now).unwrap_or_default()
-}
-
-/// Exponential backoff after failed renewals: from 5 s, doubling up to an hour.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Backoff {
-    failures: u32,
-}
-
-impl Backoff {
-    /// Counts a failure.
-    pub fn failed(&mut self) {
-        self.failures = self.failures.saturating_add(1);
-    }
-
-    /// Consecutive failures.
-    pub fn failures(self) -> u32 {
-        self.failures
-    }
-
-    /// The delay before the next attempt: between half of the current step and all of it. `random` is uniform in 0..1.
-    pub fn delay(self, random: f64) -> Duration {
-        // Ten doublings exceed the maximum.
-        let step = BACKOFF_MIN * (1 << self.failures.saturating_sub(1).min(10));
-        step.min(BACKOFF_MAX).mul_f64(0.5 + random.clamp(0.0, 1.0) / 2.0)
-    }
 }
 
 #[cfg(test)]
@@ -75,6 +55,7 @@ mod tests {
     }
 
     #[test]
+    #[allow(deprecated, reason = "the released type follows the same policy")]
     fn failures_back_off_from_five_seconds_to_an_hour() {
         let mut backoff = Backoff::default();
         let mut seconds = Vec::new();

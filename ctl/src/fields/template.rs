@@ -1,10 +1,11 @@
 //! The part of Go's templates that operators use: fields by path, `if`, `range`, `with`, variables, and a few functions.
 
 use serde_json::{Value, json};
+use skep_template::Keyword;
 
 use super::{
     error::FieldsError,
-    parse::{self, Expression, Function, Piece},
+    parse::{self, Branch, Expression, Function, Piece},
     value::{look_up, plain},
 };
 
@@ -51,35 +52,41 @@ fn render(pieces: &[Piece], scope: &Scope, text: &mut String) -> Result<(), Fiel
         match piece {
             Piece::Text(literal) => text.push_str(literal),
             Piece::Value(expression) => text.push_str(&plain(&evaluate(expression, scope)?)),
-            Piece::If { of, then, or } => {
-                let chosen = if holds(&evaluate(of, scope)?) { then } else { or };
-                render(chosen, scope, text)?;
-            }
-            Piece::With { of, then, or } => match evaluate(of, scope)? {
-                dot if holds(&dot) => render(then, &Scope { dot, ..scope.clone() }, text)?,
-                _ => render(or, scope, text)?,
-            },
-            Piece::Range { names, of, then, or } => {
-                let items = items(evaluate(of, scope)?)?;
-                if items.is_empty() {
-                    render(or, scope, text)?;
-                }
-                for (key, item) in items {
-                    let mut inner = Scope { dot: item.clone(), ..scope.clone() };
-                    match names.as_slice() {
-                        [name] => inner.variables.push((name.clone(), item)),
-                        [first, second] => {
-                            inner.variables.push((first.clone(), key));
-                            inner.variables.push((second.clone(), item));
-                        }
-                        _ => {}
-                    }
-                    render(then, &inner, text)?;
-                }
-            }
+            Piece::Block { branches, otherwise } => render_block(branches, otherwise, scope, text)?,
         }
     }
     Ok(())
+}
+
+fn render_block(
+    branches: &[Branch],
+    otherwise: &[Piece],
+    scope: &Scope,
+    text: &mut String,
+) -> Result<(), FieldsError> {
+    for Branch { keyword, names, of, body } in branches {
+        let value = evaluate(of, scope)?;
+        match keyword {
+            Keyword::If if holds(&value) => return render(body, scope, text),
+            Keyword::With if holds(&value) => {
+                return render(body, &Scope { dot: value, ..scope.clone() }, text);
+            }
+            Keyword::If | Keyword::With => {}
+            Keyword::Range => {
+                let items = items(value)?;
+                if items.is_empty() {
+                    continue;
+                }
+                return items.into_iter().try_for_each(|(key, item)| {
+                    let mut inner = Scope { dot: item.clone(), ..scope.clone() };
+                    // A single variable gets the item, two get the key and the item.
+                    inner.variables.extend(names.iter().rev().cloned().zip([item, key]));
+                    render(body, &inner, text)
+                });
+            }
+        }
+    }
+    render(otherwise, scope, text)
 }
 
 fn evaluate(expression: &Expression, scope: &Scope) -> Result<Value, FieldsError> {
@@ -168,7 +175,7 @@ fn holds(value: &Value) -> bool {
     }
 }
 
-/// What a `range` goes through, each with its place or key. Maps go in the order of their keys, as in Go.
+/// What a `range` goes through, each with its index or key. Maps go in the order of their keys, as in Go.
 fn items(value: Value) -> Result<Vec<(Value, Value)>, FieldsError> {
     match value {
         Value::Null => Ok(Vec::new()),
@@ -224,13 +231,20 @@ mod tests {
             (r#"{{"}}"}}"#, "}}"),
             ("{{/* a remark */}}{{.ID}}", "s1"),
             ("{{println .ID}}", "s1\n"),
+            ("{{println len .Ports}}", "2\n"),
+            ("{{ /* a remark */ }}{{len(.Ports)}}", "2"),
+            (r#"{{index .Spec.Labels"b"}}"#, "c"),
+            (r"a\n{{- `b` }}\t", "ab\t"),
+            ("{{range $p := .Ports}}{{$p.Target}} {{end}}", "80 443 "),
+            ("{{range .Spec.None}}x{{else with .Name}}{{.}}{{end}}", "web"),
+            ("{{eq (lower .Name) .Name}}", "true"),
         ] {
             assert_eq!(render(template).as_deref(), Ok(expected), "{template}");
         }
     }
 
     #[test]
-    fn a_template_with_a_slip_is_refused() {
+    fn an_invalid_template_is_refused() {
         for template in [
             "{{if .Name}}",
             "{{end}}",
@@ -243,6 +257,9 @@ mod tests {
             "{{(.Name}}",
             "{{\"a}}",
             "{{}}",
+            "{{println}}",
+            "{{$x := .Name}}",
+            "{{template \"t\"}}",
         ] {
             assert!(render(template).is_err(), "{template}");
         }

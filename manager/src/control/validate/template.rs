@@ -4,13 +4,10 @@
 //! never be expanded (a syntax error, a function or variable that does not exist, a field that the context does not
 //! have) is refused before a task fails on it. Nothing is evaluated, so a template that fails on its values alone passes.
 
-mod lexer;
-mod parser;
-
 use skep_objects::quote::shown;
 use skep_proto::swarmkit::Driver;
+use skep_template::{Dialect, Error, ErrorKind, parse};
 
-use self::parser::{Fault, Of};
 use super::{Checked, Invalid, ensure};
 
 /// The fields that the context has; a name that ends with `*` is a map, which may have any key.
@@ -27,6 +24,14 @@ const CONTEXT: &[&str] = &[
     "Task.Slot",
 ];
 
+/// The functions of Go, and `join`, which agents add.
+const FUNCTIONS: &[&str] = &[
+    "and", "call", "eq", "ge", "gt", "html", "index", "join", "js", "le", "len", "lt", "ne", "not",
+    "or", "print", "printf", "println", "slice", "urlquery",
+];
+/// Additional functions for secrets and configs, which read what the task was given.
+const PAYLOAD_FUNCTIONS: &[&str] = &["config", "env", "secret"];
+
 /// The only language of templates that agents know.
 const GOLANG: &str = "golang";
 
@@ -35,8 +40,8 @@ pub(super) fn expandable(template: &str, what: &str) -> Checked {
     if !template.contains("{{") {
         return Ok(());
     }
-    parser::parse(template, Of::Spec).map_err(|Fault { at, text }| {
-        let at = character(template.as_bytes(), at);
+    parse(template, &Usage::Spec).map(drop).map_err(|Error { at, kind }| {
+        let (at, text) = (character(template.as_bytes(), at), describe(kind));
         Invalid::Argument(format!(
             "{what} is not a template: {text} (in the action at character {at})"
         ))
@@ -54,7 +59,7 @@ pub(super) fn expandable_payload(data: &[u8], templating: Option<&Driver>, what:
     })?;
     // Bytes that are no text stand outside of actions, where anything may stand, or are refused by the agent.
     let Ok(template) = std::str::from_utf8(data) else { return Ok(()) };
-    parser::parse(template, Of::Payload).map_err(|Fault { at, .. }| {
+    parse(template, &Usage::Payload).map(drop).map_err(|Error { at, .. }| {
         let at = character(data, at);
         Invalid::Argument(format!(
             "{what}: the data is not a template that can be expanded: look at the action at character {at}"
@@ -67,20 +72,44 @@ fn character(template: &[u8], at: usize) -> usize {
     String::from_utf8_lossy(&template[..at.min(template.len())]).chars().count() + 1
 }
 
-/// The context has the field at this path, or it is a key of a map in it.
-fn in_context(path: &[String]) -> Result<(), String> {
-    let joined = path.join(".");
-    let known = CONTEXT.iter().any(|field| match field.strip_suffix('*') {
-        Some(map) => {
-            joined == map
-                || joined.strip_prefix(map).is_some_and(|key| key.matches('.').count() == 1)
-        }
-        None => {
-            *field == joined
-                || field.strip_prefix(&joined).is_some_and(|rest| rest.starts_with('.'))
-        }
-    });
-    if known { Ok(()) } else { Err(format!("there is no field {}", shown(&format!(".{joined}")))) }
+fn describe(kind: ErrorKind) -> String {
+    match kind {
+        ErrorKind::Syntax(text) | ErrorKind::Nesting(text) => text,
+        ErrorKind::UnknownFunction(name) => format!("function {} not defined", shown(&name)),
+        ErrorKind::UnknownField(path) => format!("there is no field {}", shown(&path)),
+        ErrorKind::UndefinedVariable(name) => format!("undefined variable {}", shown(&name)),
+    }
+}
+
+/// Where a template is used.
+#[derive(PartialEq)]
+enum Usage {
+    /// In a container's spec.
+    Spec,
+    /// As the data of a secret or config.
+    Payload,
+}
+
+impl Dialect for Usage {
+    const IS_STRICT: bool = true;
+
+    fn has_function(&self, name: &str) -> bool {
+        FUNCTIONS.contains(&name) || (*self == Usage::Payload && PAYLOAD_FUNCTIONS.contains(&name))
+    }
+
+    fn has_field(&self, path: &[&str]) -> bool {
+        let joined = path.join(".");
+        CONTEXT.iter().any(|field| match field.strip_suffix('*') {
+            Some(map) => {
+                joined == map
+                    || joined.strip_prefix(map).is_some_and(|key| key.matches('.').count() == 1)
+            }
+            None => {
+                *field == joined
+                    || field.strip_prefix(&joined).is_some_and(|rest| rest.starts_with('.'))
+            }
+        })
+    }
 }
 
 #[cfg(test)]

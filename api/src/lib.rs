@@ -42,6 +42,7 @@ pub use pool::{ChannelPool, Dial, DialError};
 pub use raft_service::{RaftPort, RaftServices};
 pub use raft_transport::{GrpcTransport, ManagerKind, StockPayloads, knows_learners, manager_kind};
 pub use security::RaftDial;
+pub use subject::certificate_subject;
 
 /// Maximum message size of ordinary methods; the same as SwarmKit's and tonic's.
 pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;

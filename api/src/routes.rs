@@ -92,6 +92,20 @@ const IN_MEMORY: &[&str] = &[
     "/skep.v1.Sessions/Heartbeats",
 ];
 
+/// Prefixes of the names of the methods that change nothing.
+const READ_PREFIXES: &[&str] = &[
+    "Check",
+    "Diagnose",
+    "Explain",
+    "Get",
+    "List",
+    "Plan",
+    "Shortages",
+    "Subscribe",
+    "Usage",
+    "Watch",
+];
+
 /// The route of a method.
 #[derive(Clone, Copy, Debug)]
 pub struct Route {
@@ -119,6 +133,12 @@ impl Route {
         let services =
             ["/docker.swarmkit.v1.Raft", "/docker.swarmkit.v1.Health/", "/skep.v1.RaftStream/"];
         services.iter().any(|service| self.method.path.starts_with(service))
+    }
+
+    /// Whether the method only reads. A new method counts as a write unless its name says otherwise.
+    pub fn is_read(&self) -> bool {
+        let name = self.method.path.rsplit('/').next().unwrap_or_default();
+        READ_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
     }
 
     /// Whether stock managers lack the method.
@@ -167,6 +187,20 @@ pub fn route(path: &str) -> Option<&'static Route> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reads_are_told_from_writes() {
+        for (path, is_read) in [
+            ("/docker.swarmkit.v1.Control/ListTasks", true),
+            ("/docker.swarmkit.v1.Control/RemoveTask", false),
+            ("/skep.v1.Daemon/GetStatus", true),
+            ("/skep.v1.Daemon/Leave", false),
+            ("/skep.v1.Scheduling/Plan", true),
+            ("/skep.v1.Moves/Drain", false),
+        ] {
+            assert_eq!(route(path).unwrap().is_read(), is_read, "{path}");
+        }
+    }
 
     #[test]
     fn every_service_of_the_wire_has_its_row_and_every_row_its_service() {

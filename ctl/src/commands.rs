@@ -160,7 +160,15 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
     if let Command::Takeover(command) = command {
         return takeover::run(command, &socket, timeout).await;
     }
-    let connection = Connection::open(&socket, timeout).await?;
+    run_connected(command, Connection::open(&socket, timeout).await?).await
+}
+
+/// Runs the command on a connection that is open already. It must be one that needs nothing else.
+pub async fn run_on(arguments: Arguments, connection: Connection) -> Result<(), Failure> {
+    run_connected(arguments.command, connection).await
+}
+
+async fn run_connected(command: Command, connection: Connection) -> Result<(), Failure> {
     let session = Session { connection: connection.clone(), output: Output::stdout() };
     let about_state = command.is_about_state();
     match execute(command, session).await {

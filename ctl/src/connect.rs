@@ -52,6 +52,15 @@ pub struct Connection {
 impl Connection {
     /// Opens `socket`. Every call then gets `timeout` as its deadline, unless the call says otherwise.
     pub async fn open(socket: &Path, timeout: Duration) -> Result<Connection, Failure> {
+        Connection::open_as("skep", socket, timeout).await
+    }
+
+    /// Like [`open`](Self::open), with this `user-agent`.
+    pub async fn open_as(
+        user_agent: &'static str,
+        socket: &Path,
+        timeout: Duration,
+    ) -> Result<Connection, Failure> {
         // Opened by hand: the transport would hide why it failed.
         let unreachable = |source| Failure::unreachable(socket, source);
         let mut first = Some(dial(socket, OPEN_MAX.min(timeout)).await.map_err(unreachable)?);
@@ -69,6 +78,8 @@ impl Connection {
         });
         // The name stands in `:authority` only; no peer looks at it.
         let channel = Endpoint::from_static("http://skep")
+            .user_agent(user_agent)
+            .map_err(|error| unreachable(io::Error::other(error)))?
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .connect_with_connector(connector)

@@ -1,14 +1,14 @@
 //! `skep dashboard`: the swarm in the browser.
 
 use std::{
-    io::IsTerminal as _,
     net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
     process::{Command, Stdio},
     time::Duration,
 };
 
-use skep_dashboard::{Access, Hosts, Options, Password, Skep};
+use skep_client::entrance::DASHBOARD_USER_AGENT;
+use skep_dashboard::{Access, Hosts, Options, Password, Printed, Skep};
 use skep_listener::{
     serve_with,
     tls::{self, TlsListener},
@@ -16,7 +16,14 @@ use skep_listener::{
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::{connect::Connection, errors::Failure, input, output::Output};
+use crate::{
+    command_line, commands,
+    connect::Connection,
+    console::{self, Stream},
+    errors::{EXIT_USAGE, Failure},
+    input,
+    output::Output,
+};
 
 /// Show the swarm in the browser, live
 #[derive(Debug, clap::Args)]
@@ -50,7 +57,7 @@ impl Dashboard {
         let is_safe = self.tls_cert.is_some() && self.password_file.is_some();
         if !self.listen.ip().is_loopback() && !is_safe {
             return Err(Failure::Usage(format!(
-                "--listen {}: whoever reaches it controls the swarm; add --tls-cert, --tls-key and --password-file, or use a \
+                "--listen {}: anyone who can reach it controls the swarm; add --tls-cert, --tls-key and --password-file, or use a \
                  loopback address",
                 self.listen
             )));
@@ -75,7 +82,7 @@ impl Dashboard {
                 Access::Password(password.map_err(refused)?)
             }
         };
-        let connection = Connection::open(socket, timeout).await?;
+        let connection = Connection::open_as(DASHBOARD_USER_AGENT, socket, timeout).await?;
         let listener = TcpListener::bind(self.listen).await.map_err(|error| {
             let text =
                 format!("cannot listen on {}: {error}; choose another --listen", self.listen);
@@ -83,9 +90,10 @@ impl Dashboard {
         })?;
         let address = listener.local_addr()?;
         let url = format!("{}://{}", hosts.scheme(), shown(address));
-        let skep = Skep::new(own_program()?, socket, timeout);
+        let channel = connection.channel();
+        let skep = Skep::with_runner(move |words| Ok(run_command(&connection, words)));
         let options = Options { access, hosts, read_only: self.read_only, skep };
-        let dashboard = skep_dashboard::Dashboard::start(connection.channel(), options);
+        let dashboard = skep_dashboard::Dashboard::start(channel, options);
 
         let has_password = self.password_file.is_some();
         tokio::spawn(print_links(url, printed, has_password, !self.no_browser));
@@ -109,7 +117,7 @@ async fn print_links(
 ) {
     let mut output = Output::stdout();
     if has_password {
-        // Nobody may read it.
+        // Standard output may be closed.
         let _ = output.line(format!("Dashboard: {url}"));
         return;
     }
@@ -128,11 +136,11 @@ async fn print_links(
     }
 }
 
-/// Opens the link where a person sits at a desktop. It was printed anyway.
+/// Opens the link in a browser, if this is a terminal on a desktop.
 fn open_browser(link: &str) {
     let has_desktop = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|v| std::env::var_os(v).is_some());
     let program = match () {
-        () if !std::io::stdout().is_terminal() => return,
+        () if !Stream::Out.is_terminal() => return,
         () if cfg!(target_os = "macos") => "open",
         () if has_desktop => "xdg-open",
         () => return,
@@ -151,8 +159,17 @@ fn shown(address: SocketAddr) -> SocketAddr {
     }
 }
 
-/// This program, also after its file was replaced by another version.
-fn own_program() -> Result<PathBuf, Failure> {
-    let own = Path::new("/proc/self/exe");
-    if own.exists() { Ok(own.to_owned()) } else { Ok(std::env::current_exe()?) }
+/// Runs the command of a page on this thread, over the dashboard's connection.
+fn run_command(connection: &Connection, words: Vec<String>) -> Printed {
+    // The option keeps SKEP_TIMEOUT from being read again.
+    let timeout = format!("--timeout={}ms", connection.timeout().as_millis());
+    let words = ["skep".to_owned(), timeout].into_iter().chain(words).map(Into::into);
+    let (code, captured) = console::capture(|| match command_line::parse(words) {
+        Ok(arguments) => command_line::block_on(commands::run_on(arguments, connection.clone())),
+        Err(error) => {
+            eprint!("{error}");
+            EXIT_USAGE
+        }
+    });
+    Printed::new(Some(code.into()), &captured.out, &captured.err)
 }

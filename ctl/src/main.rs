@@ -9,8 +9,13 @@
 
 #![forbid(unsafe_code)]
 
+// First, so that its macros apply to all other modules.
+#[macro_use]
+mod console;
+
 mod backup;
 mod cluster;
+mod command_line;
 mod commands;
 mod completion;
 mod config;
@@ -50,39 +55,21 @@ mod version;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, FromArgMatches as _, error::ErrorKind};
+use clap::{CommandFactory as _, error::ErrorKind};
 use skep_input::duration;
 use skep_shapes::{self as shapes, time_arg};
 
-use crate::{commands::Arguments, errors::Failure};
+use crate::commands::Arguments;
 
 fn main() -> ExitCode {
-    let command = skep_input::without_empty_variables(Arguments::command());
-    let arguments = match command.clone().try_get_matches() {
-        Ok(found) => {
-            unused_options::warnings(&found).iter().for_each(|text| eprintln!("Warning: {text}"));
-            Arguments::from_arg_matches(&found).unwrap_or_else(|error| error.exit())
-        }
+    let arguments = match command_line::parse(std::env::args_os()) {
+        Ok(arguments) => arguments,
         Err(error) if error.kind() == ErrorKind::MissingSubcommand => {
+            let command = skep_input::without_empty_variables(Arguments::command());
             eprint!("{}", commands::help_of(command, std::env::args().skip(1)));
             return ExitCode::from(errors::EXIT_USAGE);
         }
         Err(error) => error.exit(),
     };
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => {
-            eprintln!("Error: cannot start: {error}");
-            return ExitCode::from(errors::EXIT_ERROR);
-        }
-    };
-    match runtime.block_on(commands::run(arguments)) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) if failure.is_broken_pipe() => ExitCode::SUCCESS,
-        Err(failure @ Failure::Changes) => ExitCode::from(failure.exit_code()),
-        Err(failure) => {
-            eprintln!("Error: {failure}");
-            ExitCode::from(failure.exit_code())
-        }
-    }
+    ExitCode::from(command_line::block_on(commands::run(arguments)))
 }

@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::{
+    console::Stream,
     errors::{Failure, one_line},
     fields::{self, FieldsError, Template},
 };
@@ -78,12 +79,12 @@ pub const fn column(field: &'static str, heading: &'static str) -> Column {
 }
 
 /// The standard output.
-pub struct Output(io::Stdout);
+pub struct Output(Stream);
 
 impl Output {
-    /// The output of this process.
+    /// The output of the running command.
     pub fn stdout() -> Output {
-        Output(io::stdout())
+        Output(Stream::Out)
     }
 
     /// Prints a line.

@@ -1,21 +1,17 @@
-//! The commands of `skep` that pages run: the same program, with exactly the words that the page shows.
+//! The commands of `skep` that pages run: the same code, with exactly the words that the page shows.
 //!
 //! What is not in the table is refused. None of these commands prints a token, a key or the data of a secret, reads a file
 //! of this machine, or takes a variable of this process.
 
-use std::{
-    ffi::OsString,
-    path::{Path, PathBuf},
-    process::{Command, Stdio},
-    sync::Arc,
-    time::Duration,
-};
+use std::{fmt, io, sync::Arc, thread};
 
 use serde::Serialize;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 
-/// Commands at once; further ones wait.
+/// Maximum concurrent commands; further ones wait.
 const COMMANDS_MAX: usize = 4;
+/// The stack of a command's thread; the same as that of a program's main thread.
+const STACK_BYTES: usize = 8 << 20;
 /// Words of a command, and bytes of all of them.
 const WORDS_MAX: usize = 50;
 const WORDS_BYTES_MAX: usize = 16 << 10;
@@ -71,7 +67,7 @@ pub enum Verdict {
     Reads,
     /// It changes the swarm.
     Changes,
-    /// Pages have no use for it.
+    /// Pages may not run it.
     Refused,
 }
 
@@ -110,49 +106,69 @@ pub struct Printed {
     pub err: String,
 }
 
-/// The program `skep`, with the options for this daemon.
-#[derive(Clone, Debug)]
+impl Printed {
+    /// Invalid UTF-8 is replaced.
+    pub fn new(code: Option<i32>, out: &[u8], err: &[u8]) -> Printed {
+        let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+        Printed { code, out: text(out), err: text(err) }
+    }
+}
+
+type Runner = dyn Fn(Vec<String>) -> io::Result<Printed> + Send + Sync;
+
+/// Runs commands of `skep`.
+#[derive(Clone)]
 pub struct Skep {
-    program: PathBuf,
-    options: Vec<OsString>,
-    places: Arc<Semaphore>,
+    runner: Arc<Runner>,
+    permits: Arc<Semaphore>,
+}
+
+impl fmt::Debug for Skep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Skep").finish_non_exhaustive()
+    }
 }
 
 impl Skep {
-    /// Runs `program` for the daemon behind `socket`.
-    pub fn new(program: PathBuf, socket: &Path, timeout: Duration) -> Skep {
-        let timeout = format!("{}ms", timeout.as_millis());
-        let options =
-            vec!["--socket".into(), socket.into(), "--timeout".into(), OsString::from(timeout)];
-        Skep { program, options, places: Arc::new(Semaphore::new(COMMANDS_MAX)) }
+    /// `runner` gets the arguments of a command. It is called on a new thread, and blocks until the command has ended.
+    pub fn with_runner(
+        runner: impl Fn(Vec<String>) -> io::Result<Printed> + Send + Sync + 'static,
+    ) -> Skep {
+        Skep { runner: Arc::new(runner), permits: Arc::new(Semaphore::new(COMMANDS_MAX)) }
     }
 
-    /// Runs a command, whatever `verdict` says of it. The error is a sentence.
+    /// Runs a command without checking its `verdict`. The error is a message for the page. A command that has started runs to
+    /// its end even if the future is dropped, so that closing a page leaves no change half done.
     pub async fn run(&self, words: Vec<String>) -> Result<Printed, String> {
-        let place = Arc::clone(&self.places).acquire_owned().await;
-        let mut command = Command::new(&self.program);
-        command.args(&self.options).args(words).stdin(Stdio::null());
-        let output = tokio::task::spawn_blocking(move || {
-            let _place = place;
-            command.output()
+        let permit = Arc::clone(&self.permits).acquire_owned().await;
+        let (runner, (sender, result)) = (Arc::clone(&self.runner), oneshot::channel());
+        let cannot_run = |error| format!("cannot run the command: {error}");
+        let thread = thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
+            let _permit = permit;
+            let _ = sender.send(runner(words));
         });
-        let output = output.await.map_err(|error| error.to_string())?;
-        let output = output.map_err(|error| format!("cannot run skep: {error}"))?;
-        if output.stdout.len() + output.stderr.len() > OUTPUT_BYTES_MAX {
+        thread.map_err(cannot_run)?;
+        let result = result.await.map_err(|_| "the command panicked; report this as a bug")?;
+        let printed = result.map_err(cannot_run)?;
+        if printed.out.len() + printed.err.len() > OUTPUT_BYTES_MAX {
             return Err("the output is too long for this page; run the command yourself".into());
         }
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        Ok(Printed {
-            code: output.status.code(),
-            out: text(&output.stdout),
-            err: text(&output.stderr),
-        })
+        Ok(printed)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_command_that_panics_fails_alone() {
+        let skep = Skep::with_runner(|words| Ok(Printed::new(Some(0), words[0].as_bytes(), b"")));
+        for _ in 0..=COMMANDS_MAX {
+            assert!(skep.run(Vec::new()).await.unwrap_err().contains("panicked"));
+        }
+        assert_eq!(skep.run(vec!["info".into()]).await.unwrap().out, "info");
+    }
 
     #[test]
     fn pages_run_only_what_they_need() {

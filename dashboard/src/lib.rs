@@ -9,6 +9,7 @@
 mod access;
 mod assets;
 mod command;
+mod deprecated;
 mod guard;
 mod live;
 mod logs;
@@ -16,6 +17,6 @@ mod reply;
 mod routes;
 
 pub use access::{Access, Password, PasswordError};
-pub use command::Skep;
+pub use command::{Printed, Skep};
 pub use guard::Hosts;
 pub use routes::{Dashboard, Options};

@@ -3,7 +3,7 @@
 use axum::{body::Body, extract::Request};
 use http::{HeaderMap, Method, StatusCode};
 use http_body_util::BodyExt as _;
-use skep_dashboard::{Access, Dashboard, Hosts, Options, Skep};
+use skep_dashboard::{Access, Dashboard, Hosts, Options, Printed, Skep};
 use tokio::sync::watch;
 
 const HOST: (&str, &str) = ("host", "127.0.0.1:8377");
@@ -25,7 +25,7 @@ fn server(read_only: bool) -> Server {
         hosts: Hosts::Loopback,
         read_only,
         // Prints its arguments, so that tests see what would run.
-        skep: Skep::new("/bin/echo".into(), &socket, std::time::Duration::from_secs(1)),
+        skep: Skep::with_runner(|words| Ok(Printed::new(Some(0), words.join(" ").as_bytes(), b""))),
     };
     let dashboard = Dashboard::start(skep_ca::connect::unix(&socket), options);
     Server { dashboard, links, _dir: dir }

@@ -1,4 +1,4 @@
-//! Serves Docker's Engine API: on a unix socket beside the control socket, and where else the operator says.
+//! Serves Docker's Engine API: on a unix socket beside the control socket, or at the addresses of `--docker-api`.
 
 mod access;
 mod find_engine;
@@ -10,17 +10,18 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
-use skep_api::{gateway::NO_LEADER, listener::SocketFile};
+use skep_api::{certificate_subject, gateway::NO_LEADER, listener::SocketFile};
+use skep_client::entrance::Entrance;
 use skep_docker::{
-    backend::{Backend, Replica},
-    server::{Server, serve, tls, tls::TlsListener},
+    backend::Replica,
+    server::{Server, serve, serve_per_connection, tls, tls::TlsListener},
 };
 use skep_proto::swarmkit::control_server::Control;
 use tokio::{
-    net::{TcpListener, UnixListener},
+    net::{TcpListener, TcpStream, UnixListener},
     task::JoinSet,
 };
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tracing::{info, warn};
@@ -30,17 +31,17 @@ use self::{
     find_engine::find_engine,
 };
 use crate::{
-    control_socket,
     daemon::{Daemon, State},
     local_engine::EngineConfig,
     options::{DockerAddress, DockerOptions, EngineOption},
+    request_path::RequestPath,
     socket_mounts::{self, Sockets},
     systemd::ActivatedSockets,
 };
 
-/// Name of the socket that there is by default.
+/// Name of the default socket.
 const SOCKET_NAME: &str = "docker.sock";
-/// Where groups have their numbers.
+/// The file that maps group names to numbers.
 const GROUPS: &str = "/etc/group";
 
 /// Bound addresses that are not served yet.
@@ -77,12 +78,12 @@ impl Listeners {
     }
 }
 
-/// The socket that there is by default, beside the control socket.
+/// The default socket, beside the control socket.
 pub fn default_socket(control: &Path) -> PathBuf {
     control.with_file_name(SOCKET_NAME)
 }
 
-/// Binds what the options say.
+/// Binds the addresses in the options.
 pub async fn bind(options: &DockerOptions, control: &Path) -> anyhow::Result<Listeners> {
     bind_activated(options, control, &ActivatedSockets::default()).await
 }
@@ -128,7 +129,7 @@ async fn bind_addresses(
     if options.docker_api.is_empty() {
         match bind_socket(&default_socket(control)) {
             Ok(socket) => listeners.sockets.push(socket),
-            // Nobody asked for it, and the daemon has other work.
+            // The socket was not requested, so the daemon starts without it.
             Err(error) => warn!(error = %format!("{error:#}"), "no socket for Docker's clients"),
         }
     }
@@ -140,7 +141,7 @@ async fn bind_addresses(
                 let tls = acceptor(options)?;
                 if tls.is_none() && !addr.ip().is_loopback() {
                     bail!(
-                        "--docker-api tcp://{addr}: whoever reaches it rules the swarm; give --docker-api-tls-cert, \
+                        "--docker-api tcp://{addr}: anyone who can reach it controls the swarm; give --docker-api-tls-cert, \
                          --docker-api-tls-key and --docker-api-tls-ca, or a loopback address"
                     );
                 }
@@ -154,14 +155,15 @@ async fn bind_addresses(
 }
 
 /// Serves them until `shutdown`.
-pub async fn run(listeners: Listeners, daemon: Daemon, shutdown: CancellationToken) {
+pub async fn run(listeners: Listeners, path: impl Into<RequestPath>, shutdown: CancellationToken) {
+    let path = path.into();
+    let daemon = path.daemon().clone();
     let mut tasks = JoinSet::new();
     if let Some(engine) = listeners.engine.clone().filter(|_| !listeners.sockets.is_empty()) {
         let skep = listeners.sockets.iter().map(|(_, file)| file.path().to_owned()).collect();
         tasks.spawn(socket_mounts::run(Sockets { engine, skep }, daemon.clone(), shutdown.clone()));
     }
-    let backend = Backend::new(control_socket::Switch::new(daemon.clone()));
-    let backend = backend.with_replica({
+    let backend = path.backend(Entrance::DockerSocket).with_replica({
         let daemon = daemon.clone();
         move || replica(&daemon)
     });
@@ -186,14 +188,26 @@ pub async fn run(listeners: Listeners, daemon: Daemon, shutdown: CancellationTok
             info!(%addr, tls = tls.is_some(), "serving Docker's Engine API");
         }
         match tls {
-            None => tasks.spawn(serve(server.clone(), listener, shutdown.clone())),
+            None => tasks.spawn(serve(
+                server.with_entrance(Entrance::DockerTcp),
+                listener,
+                shutdown.clone(),
+            )),
             Some(tls) => {
-                let listener = TlsListener::new(listener, tls);
-                tasks.spawn(serve(server.clone(), listener, shutdown.clone()))
+                let (server, listener) = (server.clone(), TlsListener::new(listener, tls));
+                let server = move |stream: &_| server.with_entrance(tls_entrance(stream));
+                tasks.spawn(serve_per_connection(server, listener, shutdown.clone()))
             }
         };
     }
     while tasks.join_next().await.is_some() {}
+}
+
+/// The entrance of a TLS connection. Its subject is empty if the certificate, which TLS accepted, cannot be parsed.
+fn tls_entrance(stream: &TlsStream<TcpStream>) -> Entrance {
+    let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    let subject = certificate.and_then(certificate_subject).unwrap_or_default();
+    Entrance::DockerTls { subject: subject.into() }
 }
 
 /// The store of the daemon's manager, if one is running.

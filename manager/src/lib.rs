@@ -6,7 +6,7 @@
 //!
 //! From the outside in: [`daemon`] makes the machine join and leave a cluster, [`node`] runs while it is in one, and
 //! [`leader`] while it leads. [`control`], [`watch`], [`scheduling`], [`networks`], [`diagnosis`], [`logs`], [`backup`] and
-//! [`authority`] are services, and so is [`skep_dispatcher`].
+//! [`authority`] are services, and so is [`skep_dispatcher`]. Clients reach them through the [`request_path`].
 
 #![forbid(unsafe_code)]
 
@@ -34,6 +34,7 @@ pub mod options;
 pub mod pairing;
 pub mod query;
 pub mod random;
+pub mod request_path;
 pub mod roles;
 pub mod scheduling;
 pub mod socket_mounts;

@@ -4,7 +4,7 @@ use std::{
     io::{self, BufRead as _, BufReader, Write as _},
     net::TcpStream,
     path::Path,
-    process::{Child, ChildStdout, Command, Stdio},
+    process::{Child, ChildStdout, Command, ExitStatus, Stdio},
     time::Duration,
 };
 
@@ -43,6 +43,28 @@ impl Dashboard {
 
     /// Signs in with the next link, and opens the stream of changes.
     pub fn changes(&mut self) -> io::Result<BufReader<TcpStream>> {
+        let (host, headers) = self.sign_in()?;
+        ask(&host, "GET /api/live", &headers, "")
+    }
+
+    /// Signs in with the next link, and runs a command as a page does. Returns the JSON of the response.
+    pub fn run(&mut self, words: &[&str]) -> io::Result<serde_json::Value> {
+        let (host, headers) = self.sign_in()?;
+        let headers = format!("{headers}Connection: close\r\n");
+        let answer = ask(&host, "POST /api/run", &headers, &serde_json::to_string(words)?)?;
+        let answer = io::read_to_string(answer)?;
+        let (_, body) = answer.split_once("\r\n\r\n").ok_or_else(|| missing("response"))?;
+        Ok(serde_json::from_str(body)?)
+    }
+
+    /// Sends SIGINT, as Ctrl-C does, and returns the exit status once there is one.
+    pub fn interrupt(&mut self) -> io::Result<Option<ExitStatus>> {
+        signal(self.process.id(), Signal::INT);
+        self.process.try_wait()
+    }
+
+    /// Returns the host, and the headers for requests of the new session.
+    fn sign_in(&mut self) -> io::Result<(String, String)> {
         let link = self.link()?;
         let parts = link.trim_start_matches("http://").split_once("/#");
         let (host, secret) = parts.ok_or_else(|| missing("secret"))?;
@@ -52,7 +74,7 @@ impl Dashboard {
         let cookie = answer.lines().map_while(Result::ok).find_map(|line| {
             Some(format!("Cookie: {}\r\n", line.strip_prefix("set-cookie: ")?.split(';').next()?))
         });
-        ask(host, "GET /api/live", &cookie.ok_or_else(|| missing("cookie"))?, "")
+        Ok((host.to_owned(), headers + &cookie.ok_or_else(|| missing("cookie"))?))
     }
 
     /// Freezes the process with SIGSTOP.

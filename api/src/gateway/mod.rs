@@ -105,8 +105,9 @@ impl<S> Gateway<S> {
         self
     }
 
-    /// Authorizes a request, and stores the effective caller in its extensions.
-    fn admit(&self, request: &mut Request<Body>) -> Result<&'static Route, Status> {
+    /// Authorizes a request, and stores the effective caller in its extensions. [`Service::call`] begins with this; use it
+    /// alone for a call that reaches its handler without encoded messages.
+    pub fn admit(&self, request: &mut Request<Body>) -> Result<&'static Route, Status> {
         let path = request.uri().path();
         let route = routes::route(path)
             .filter(|route| route.on(self.listener) != Exposure::Absent)

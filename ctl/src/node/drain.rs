@@ -115,7 +115,7 @@ impl Drain {
         loop {
             let listing = tokio::select! {
                 listing = progress.next() => listing?,
-                _ = tokio::signal::ctrl_c() => {
+                () = crate::console::interrupted() => {
                     return Err(Failure::Paused(format!(
                         "interrupted; the draining goes on; to stop it, run 'skep node activate {names}'"
                     )));

@@ -93,7 +93,7 @@ impl Rebalance {
         loop {
             let mut listing = tokio::select! {
                 listing = progress.next() => listing?,
-                _ = tokio::signal::ctrl_c() => {
+                () = crate::console::interrupted() => {
                     return Err(Failure::Paused("interrupted; the tasks still move; to stop that, run 'skep service rebalance --cancel'".into()));
                 }
             };

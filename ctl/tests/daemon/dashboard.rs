@@ -1,6 +1,7 @@
 //! `skep dashboard` with a real daemon, in a real browser.
 
 use std::{
+    cell::RefCell,
     io::{BufRead as _, BufReader, Write as _},
     path::Path,
     process::{Command, Stdio},
@@ -19,7 +20,7 @@ use crate::skepd::{Daemon, SKEP, programs};
 /// The browser's driver and the accessibility check.
 const PACKAGES: [&str; 2] = ["playwright-core@1.66.0", "axe-core@4.14.1"];
 /// Time for a change to arrive, on a busy machine.
-const ARRIVAL_TIME_MAX: Duration = Duration::from_secs(30);
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(30);
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../dashboard/tests");
 
 /// A dashboard for this socket, and the command that uses it in a browser; `None` if the test is skipped.
@@ -89,7 +90,7 @@ async fn it_goes_on_when_the_daemon_is_back() {
     let mut changes = dashboard.changes().unwrap().lines();
     // There is a sign of life every five seconds, so reading alone never times out.
     let mut until = |what: &str| {
-        let deadline = Instant::now() + ARRIVAL_TIME_MAX;
+        let deadline = Instant::now() + ARRIVAL_TIMEOUT;
         let mut lines = changes.by_ref().take_while(|_| Instant::now() < deadline);
         assert!(lines.any(|line| line.unwrap().contains(what)), "{what}");
     };
@@ -104,6 +105,37 @@ async fn it_goes_on_when_the_daemon_is_back() {
         Command::new("sh").args(["-c", create, SKEP]).env("SKEP_SOCKET", skepd.control()).output();
     assert!(created.unwrap().status.success());
     until("\"name\":\"later\"");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_run_in_the_dashboards_process_as_its_own_calls() {
+    let options = SkepdOptions::new(programs().join("skepd"), "manager-1");
+    let options = options.argument("--log-level=info,skep_manager=debug");
+    let skepd = Skepd::start(options).await.unwrap();
+    skepd.init().await.unwrap();
+    let mut dashboard = Dashboard::start(Path::new(SKEP), &skepd.control()).unwrap();
+    for (line, code, out, err) in [
+        ("service create --detach --name=web --replicas=0 registry.invalid/web", 0, "", ""),
+        ("service inspect --format={{.Spec.Name}} web", 0, "web\n", ""),
+        ("service inspect nothing", 1, "", "Error: "),
+        ("service scale --detach web", 2, "", "web"),
+        // Without --detach it waits, and a command of its own would handle Ctrl-C.
+        ("node drain manager-1", 0, "manager-1", ""),
+    ] {
+        let printed = dashboard.run(&line.split(' ').collect::<Vec<_>>()).unwrap();
+        let has = |stream: &str, text| printed[stream].as_str().unwrap().contains(text);
+        assert!(printed["code"] == code && has("out", out) && has("err", err), "{line}: {printed}");
+    }
+    let logged = skepd.wait_for("its log line", ARRIVAL_TIMEOUT, async |skepd| {
+        let is_own = |line: &str| line.contains("\"dashboard\"") && line.contains("/CreateService");
+        skepd.log().lines().any(is_own).then_some(()).ok_or("there is none")
+    });
+    logged.await.unwrap();
+    let dashboard = RefCell::new(dashboard);
+    let ended = skepd.wait_for("the dashboard to end", ARRIVAL_TIMEOUT, async |_| {
+        dashboard.borrow_mut().interrupt().unwrap().ok_or("it ignores Ctrl-C")
+    });
+    assert!(!ended.await.unwrap().success());
 }
 
 #[test]

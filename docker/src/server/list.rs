@@ -25,6 +25,7 @@ const SHORT_LIST_MAX: usize = 200;
 const TURNS: usize = 2;
 
 /// The turns of those who ask for all tasks.
+#[derive(Clone)]
 pub struct Turns(Arc<Semaphore>);
 
 impl Turns {

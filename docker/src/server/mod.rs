@@ -48,14 +48,16 @@ use axum::{
     routing::get,
 };
 use http::{StatusCode, header::LOCATION};
+use skep_client::entrance::Entrance;
 
-pub use serve::serve;
+pub use serve::{serve, serve_per_connection};
 pub use skep_listener::{serve_with, tls};
 
 use self::{engine::Engine, error::ApiError};
 use crate::backend::{Backend, Swarm};
 
 /// What all handlers share.
+#[derive(Clone)]
 struct Context {
     backend: Backend,
     engine: Option<Engine>,
@@ -80,7 +82,18 @@ impl Server {
     /// Answers with the services of `backend`, and with the engine behind a socket where the swarm is not concerned.
     pub fn new(backend: Backend, engine: Option<&Path>) -> Server {
         let engine = engine.map(Engine::new);
-        let context = Arc::new(Context { backend, engine, all_tasks: list::Turns::new() });
+        Server::of(Context { backend, engine, all_tasks: list::Turns::new() })
+    }
+
+    /// The same server, with shared limits, whose calls to the backend have this entrance.
+    #[must_use]
+    pub fn with_entrance(&self, entrance: Entrance) -> Server {
+        let context = Context::clone(&self.context);
+        Server::of(Context { backend: context.backend.with_entrance(entrance), ..context })
+    }
+
+    fn of(context: Context) -> Server {
+        let context = Arc::new(context);
         let router = Router::new()
             .route("/_ping", get(system::ping).head(system::ping))
             .route("/events", get(events::events))

@@ -8,5 +8,14 @@ use super::{Server, connection};
 
 /// Serves Docker's Engine API to the connections of a listener until `shutdown`, and lets requests in progress end.
 pub async fn serve(server: Server, listener: impl Listener, shutdown: CancellationToken) {
-    accept(listener, &shutdown, |io| connection::serve(server.clone(), io, shutdown.clone())).await;
+    serve_per_connection(|_| server.clone(), listener, shutdown).await;
+}
+
+/// Like [`serve`], with the server that `server` returns for each connection.
+pub async fn serve_per_connection<L: Listener>(
+    server: impl Fn(&L::Io) -> Server,
+    listener: L,
+    shutdown: CancellationToken,
+) {
+    accept(listener, &shutdown, |io| connection::serve(server(&io), io, shutdown.clone())).await;
 }

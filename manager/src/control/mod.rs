@@ -37,13 +37,13 @@ use skep_proto::{
 };
 use skep_raft_group::RaftGroup;
 use skep_store::{By, Object, Store, Tables, Tx, View};
-use tonic::{Response, Status};
+use tonic::{Request, Response, Status};
 
 pub use ca_change::{CaChange, CaChangeError};
 use errors::ControlError;
 pub(crate) use service::{prospective, status as service_status};
 
-use crate::query::QueryPool;
+use crate::{query::QueryPool, request_path::Origin};
 
 /// Maximum concurrent queries that visit many objects, as in the other services.
 const QUERIES_MAX: usize = 2;
@@ -60,6 +60,8 @@ pub struct ControlService {
     rng: Arc<Mutex<Box<dyn RngCore + Send>>>,
     /// Queries that visit many objects.
     queries: QueryPool,
+    /// Who made the call, in the clone that its handler gets.
+    origin: Option<Origin>,
 }
 
 impl ControlService {
@@ -72,12 +74,24 @@ impl ControlService {
         rng: impl RngCore + Send + 'static,
     ) -> ControlService {
         let queries = QueryPool::new(store.clone(), group.clone(), QUERIES_MAX);
-        ControlService { store, group, ca, rng: Arc::new(Mutex::new(Box::new(rng))), queries }
+        ControlService {
+            store,
+            group,
+            ca,
+            rng: Arc::new(Mutex::new(Box::new(rng))),
+            queries,
+            origin: None,
+        }
     }
 
     /// The same service without read barriers. It reads on any manager and without a quorum, but may miss recent writes.
     pub fn stale(&self) -> ControlService {
         ControlService { queries: self.queries.stale(), ..self.clone() }
+    }
+
+    /// The service for the handler of one request.
+    fn for_request<T>(&self, request: &Request<T>) -> ControlService {
+        ControlService { origin: Origin::of(request), ..self.clone() }
     }
 
     /// A view that holds every write acknowledged before the call.
@@ -117,7 +131,9 @@ impl ControlService {
         &self,
         transaction: impl FnOnce(&mut Tx) -> Result<R, ControlError>,
     ) -> Result<R, ControlError> {
-        self.store.update(transaction).await.map_err(ControlError::from)
+        let result = self.store.update(transaction).await?;
+        tracing::debug!(origin = self.origin.as_ref().map(Origin::to_string), "write committed");
+        Ok(result)
     }
 
     /// An id for a new object.

@@ -1,4 +1,4 @@
-//! The service as the wire sees it: unwraps a request, calls the function of its kind, maps the error.
+//! The gRPC methods. Each calls the handler of its kind with a service that carries the request's origin, and maps the error.
 
 use skep_proto::swarmkit::{self, control_server::Control};
 use tonic::{Request, Response, Status};
@@ -19,7 +19,8 @@ macro_rules! control {
                     &self,
                     request: Request<swarmkit::$Request>,
                 ) -> Result<Response<swarmkit::$Response>, Status> {
-                    Ok($function(self, request.into_inner()).await?.into())
+                    let control = self.for_request(&request);
+                    Ok($function(&control, request.into_inner()).await?.into())
                 }
             )*
         }

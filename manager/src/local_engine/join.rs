@@ -7,8 +7,8 @@ use std::{
 
 use serde_json::json;
 use skep_ca::Role;
+use skep_client::entrance::Entrance;
 use skep_docker::{
-    backend::Backend,
     machines,
     server::engine::{self, Engine},
 };
@@ -21,10 +21,10 @@ use zeroize::Zeroizing;
 
 use super::Problem;
 use crate::{
-    control_socket::Switch,
     daemon::Daemon,
     node::{FALLBACK_PORT, Node},
     options::MANAGER_PORT,
+    request_path::RequestPath,
 };
 
 /// Timeout for a manager to accept a connection. The first one is on this machine.
@@ -99,7 +99,7 @@ pub async fn join(
 
 /// Activates the node of an engine that joined as paused.
 pub async fn activate(daemon: &Daemon, id: &str) -> Result<(), Problem> {
-    let mut control = Backend::new(Switch::new(daemon.clone())).control();
+    let mut control = RequestPath::from(daemon.clone()).backend(Entrance::Daemon).control();
     let activate = |spec: &mut NodeSpec| {
         if spec.availability() == Availability::Pause {
             spec.set_availability(Availability::Active);

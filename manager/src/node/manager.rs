@@ -248,7 +248,7 @@ impl Manager {
         self.local.clone()
     }
 
-    /// The Control service, if this manager leads. It is for reads of this machine's operator: nobody checks the caller.
+    /// The Control service, if this manager leads. It does not authorize callers: use it in direct calls.
     pub fn leading_control(&self) -> Option<Arc<ControlService>> {
         self.leads().then(|| self.control.clone())
     }

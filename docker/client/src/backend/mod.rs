@@ -1,6 +1,7 @@
 //! The gRPC services of a manager, wherever they are: in this process, or behind a socket.
 
 mod certain;
+mod direct;
 mod replica;
 mod swarm;
 
@@ -18,8 +19,11 @@ use tonic::{Status, body::Body, service::Interceptor};
 use tower::{Service, ServiceExt as _, util::BoxCloneSyncService};
 
 pub(crate) use certain::OUT_OF_SEQUENCE;
+pub use direct::DirectCall;
 pub use replica::Replica;
 pub use swarm::Swarm;
+
+use crate::entrance::Entrance;
 
 /// The time in which a manager has to answer, as in the stock engine.
 pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
@@ -72,8 +76,18 @@ impl Backend {
         }
     }
 
-    /// Asks the Control service that `leading` returns for objects, without a gRPC message in between. Clients poll for
-    /// lists of thousands of tasks, and most of the work would be to encode and decode them.
+    /// Sets the entrance of all calls, in place of an earlier one. Only services in this process see it.
+    #[must_use]
+    pub fn with_entrance(self, entrance: Entrance) -> Backend {
+        let services = self.services.map_request(move |mut request: Request<Body>| {
+            request.extensions_mut().get_or_insert_with(|| entrance.clone());
+            request
+        });
+        Backend { services: BoxCloneSyncService::new(services), ..self }
+    }
+
+    /// Reads objects from the Control service that `leading` returns, by a [`DirectCall`]. Clients poll for lists of
+    /// thousands of tasks, and most of the work would be to encode and decode them.
     #[must_use]
     pub fn with_leading(
         self,
@@ -93,15 +107,15 @@ impl Backend {
         let client = ControlClient::with_interceptor(self.services.clone(), Deadline)
             .max_decoding_message_size(usize::MAX)
             .max_encoding_message_size(usize::MAX);
-        Swarm::new(client, self.leading.clone())
+        Swarm::new(client, self.services.clone(), self.leading.clone())
     }
 
-    /// The life of the daemon. A join takes as long as it takes.
+    /// The daemon's lifecycle. Its calls have no deadline, because a join may take long.
     pub fn daemon(&self) -> DaemonClient<Services> {
         DaemonClient::new(self.services.clone())
     }
 
-    /// What tasks write.
+    /// Logs of tasks.
     pub fn logs(&self) -> LogsClient<Services> {
         LogsClient::new(self.services.clone()).max_decoding_message_size(usize::MAX)
     }

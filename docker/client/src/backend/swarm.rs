@@ -7,9 +7,9 @@ use std::{
 
 use skep_proto::swarmkit::{self, control_client::ControlClient};
 use tokio::time::sleep;
-use tonic::{Code, Request, Response, Status, service::interceptor::InterceptedService};
+use tonic::{Code, Response, Status, service::interceptor::InterceptedService};
 
-use super::{ANSWER_TIME_MAX, Deadline, Leading, Services};
+use super::{ANSWER_TIME_MAX, Deadline, Leading, Services, direct};
 use crate::machines::StoredNodes;
 
 /// How often a read that waits checks whether this manager still leads. If not, the gateway takes the call: it waits for
@@ -18,16 +18,17 @@ const LEADING_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 type Client = ControlClient<InterceptedService<Services, Deadline>>;
 
-/// A client for the objects of the cluster. Its calls end in 20 seconds. Where this process leads, it reads them from the
-/// Control service itself.
+/// A client for the objects of the cluster. Its calls end in 20 seconds. Where this process leads, its reads are direct
+/// calls.
 pub struct Swarm {
     pub(super) client: Client,
+    services: Services,
     leading: Leading,
 }
 
 impl Swarm {
-    pub(super) fn new(client: Client, leading: Leading) -> Swarm {
-        Swarm { client, leading }
+    pub(super) fn new(client: Client, services: Services, leading: Leading) -> Swarm {
+        Swarm { client, services, leading }
     }
 
     /// The answer of the manager in this process; `None` if it may have lost its leadership.
@@ -54,13 +55,16 @@ impl Swarm {
 fn is_final<T>(answer: &Result<T, Status>) -> bool {
     match answer {
         Ok(_) => true,
-        Err(status) => matches!(status.code(), Code::NotFound | Code::InvalidArgument),
+        Err(status) => matches!(
+            status.code(),
+            Code::NotFound | Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated
+        ),
     }
 }
 
 /// These methods hide those of the client.
 macro_rules! reads {
-    ($($method:ident($Request:ident) -> $Response:ident;)*) => {
+    ($($method:ident($Request:ident) -> $Response:ident = $name:literal;)*) => {
         impl Swarm {$(
             /// Reads from the leader.
             pub async fn $method(
@@ -68,7 +72,12 @@ macro_rules! reads {
                 request: swarmkit::$Request,
             ) -> Result<Response<swarmkit::$Response>, Status> {
                 if let Some(control) = (self.leading)() {
-                    let read = control.$method(Request::new(request.clone()));
+                    let path = concat!("/docker.swarmkit.v1.Control/", $name);
+                    let handler = move |request| {
+                        let control = control.clone();
+                        async move { control.$method(request).await }
+                    };
+                    let read = direct::call(self.services.clone(), path, request.clone(), handler);
                     if let Some(answer) = self.while_leading(read).await {
                         return answer;
                     }
@@ -80,20 +89,20 @@ macro_rules! reads {
 }
 
 reads! {
-    get_node(GetNodeRequest) -> GetNodeResponse;
-    list_nodes(ListNodesRequest) -> ListNodesResponse;
-    get_task(GetTaskRequest) -> GetTaskResponse;
-    list_tasks(ListTasksRequest) -> ListTasksResponse;
-    get_service(GetServiceRequest) -> GetServiceResponse;
-    list_services(ListServicesRequest) -> ListServicesResponse;
-    list_service_statuses(ListServiceStatusesRequest) -> ListServiceStatusesResponse;
-    get_network(GetNetworkRequest) -> GetNetworkResponse;
-    list_networks(ListNetworksRequest) -> ListNetworksResponse;
-    get_secret(GetSecretRequest) -> GetSecretResponse;
-    list_secrets(ListSecretsRequest) -> ListSecretsResponse;
-    get_config(GetConfigRequest) -> GetConfigResponse;
-    list_configs(ListConfigsRequest) -> ListConfigsResponse;
-    list_clusters(ListClustersRequest) -> ListClustersResponse;
+    get_node(GetNodeRequest) -> GetNodeResponse = "GetNode";
+    list_nodes(ListNodesRequest) -> ListNodesResponse = "ListNodes";
+    get_task(GetTaskRequest) -> GetTaskResponse = "GetTask";
+    list_tasks(ListTasksRequest) -> ListTasksResponse = "ListTasks";
+    get_service(GetServiceRequest) -> GetServiceResponse = "GetService";
+    list_services(ListServicesRequest) -> ListServicesResponse = "ListServices";
+    list_service_statuses(ListServiceStatusesRequest) -> ListServiceStatusesResponse = "ListServiceStatuses";
+    get_network(GetNetworkRequest) -> GetNetworkResponse = "GetNetwork";
+    list_networks(ListNetworksRequest) -> ListNetworksResponse = "ListNetworks";
+    get_secret(GetSecretRequest) -> GetSecretResponse = "GetSecret";
+    list_secrets(ListSecretsRequest) -> ListSecretsResponse = "ListSecrets";
+    get_config(GetConfigRequest) -> GetConfigResponse = "GetConfig";
+    list_configs(ListConfigsRequest) -> ListConfigsResponse = "ListConfigs";
+    list_clusters(ListClustersRequest) -> ListClustersResponse = "ListClusters";
 }
 
 impl StoredNodes for Swarm {

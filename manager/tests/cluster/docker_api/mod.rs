@@ -4,6 +4,7 @@
 mod client;
 mod failover;
 mod ports;
+mod request_path;
 mod slow_readers;
 
 use http_body_util::BodyExt as _;

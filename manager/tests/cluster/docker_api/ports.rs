@@ -8,7 +8,8 @@ use std::{
 };
 
 use rcgen::{
-    BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    SanType,
 };
 use skep_testkit::{
     command::run,
@@ -21,10 +22,10 @@ use super::client::socket;
 use crate::support::skepd;
 
 /// A CA with its certificate, and a certificate for a server or a client with its key, as files.
-struct Certificates(TempDir);
+pub struct Certificates(TempDir);
 
 impl Certificates {
-    fn create() -> Certificates {
+    pub fn create() -> Certificates {
         let folder = tempfile::tempdir().unwrap();
         let write = |name: &str, text: String| fs::write(folder.path().join(name), text).unwrap();
         let key = KeyPair::generate().unwrap();
@@ -39,6 +40,7 @@ impl Certificates {
             let key = KeyPair::generate().unwrap();
             let mut params = CertificateParams::default();
             params.subject_alt_names = vec![SanType::IpAddress("127.0.0.1".parse().unwrap())];
+            params.distinguished_name.push(DnType::CommonName, name);
             params.extended_key_usages = vec![usage];
             write(&format!("{name}.pem"), params.signed_by(&key, &ca).unwrap().pem());
             write(&format!("{name}-key.pem"), key.serialize_pem());
@@ -46,7 +48,7 @@ impl Certificates {
         Certificates(folder)
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 }

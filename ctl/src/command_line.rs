@@ -1,0 +1,42 @@
+//! Parses and runs one command line, for the process or for the dashboard.
+
+use std::ffi::OsString;
+
+use clap::{CommandFactory as _, FromArgMatches as _};
+
+use crate::{
+    commands::Arguments,
+    errors::{EXIT_ERROR, Failure},
+    unused_options,
+};
+
+/// Parses `words`, which begin with the program's name, and warns of options that have no effect.
+pub fn parse(words: impl Iterator<Item = OsString>) -> Result<Arguments, clap::Error> {
+    let command = skep_input::without_empty_variables(Arguments::command());
+    let matches = command.try_get_matches_from(words)?;
+    unused_options::warnings(&matches).iter().for_each(|text| eprintln!("Warning: {text}"));
+    Arguments::from_arg_matches(&matches)
+}
+
+/// Runs a command and all tasks that it spawns on this thread, prints its error, and returns the exit code.
+pub fn block_on(command: impl Future<Output = Result<(), Failure>>) -> u8 {
+    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            eprintln!("Error: cannot start: {error}");
+            return EXIT_ERROR;
+        }
+    };
+    let code = match runtime.block_on(command) {
+        Ok(()) => 0,
+        Err(failure) if failure.is_broken_pipe() => 0,
+        Err(failure @ Failure::Changes) => failure.exit_code(),
+        Err(failure) => {
+            eprintln!("Error: {failure}");
+            failure.exit_code()
+        }
+    };
+    // A DNS lookup that timed out may still occupy a blocking thread.
+    runtime.shutdown_background();
+    code
+}

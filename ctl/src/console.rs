@@ -1,0 +1,127 @@
+//! Standard output, standard error and Ctrl-C, as a command sees them.
+//!
+//! The dashboard runs commands in its own process, each on a thread that [`capture`]s their output. So that no message
+//! escapes, `eprint!` and `eprintln!` of this module replace those of the standard library in the whole crate.
+
+use std::{
+    cell::RefCell,
+    io::{self, IsTerminal as _, Write},
+};
+
+macro_rules! eprint {
+    ($($format:tt)*) => {
+        $crate::console::print_error(&format!($($format)*))
+    };
+}
+
+macro_rules! eprintln {
+    () => {
+        eprint!("\n")
+    };
+    ($($format:tt)*) => {
+        eprint!("{}\n", format_args!($($format)*))
+    };
+}
+
+/// The output of a command.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Captured {
+    pub out: Vec<u8>,
+    pub err: Vec<u8>,
+}
+
+thread_local! {
+    static CAPTURED: RefCell<Option<Captured>> = const { RefCell::new(None) };
+}
+
+/// Runs `command`, and returns what it wrote on this thread.
+pub fn capture<T>(command: impl FnOnce() -> T) -> (T, Captured) {
+    CAPTURED.set(Some(Captured::default()));
+    let result = command();
+    (result, CAPTURED.take().unwrap_or_default())
+}
+
+fn is_captured() -> bool {
+    CAPTURED.with_borrow(Option::is_some)
+}
+
+/// Standard output or standard error of the running command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stream {
+    Out,
+    Err,
+}
+
+impl Stream {
+    /// Whether the stream is a terminal. A captured one is not.
+    pub fn is_terminal(self) -> bool {
+        match self {
+            _ if is_captured() => false,
+            Stream::Out => io::stdout().is_terminal(),
+            Stream::Err => io::stderr().is_terminal(),
+        }
+    }
+
+    fn with<T>(self, write: impl FnOnce(&mut dyn Write) -> T) -> T {
+        CAPTURED.with_borrow_mut(|captured| match (captured, self) {
+            (Some(captured), Stream::Out) => write(&mut captured.out),
+            (Some(captured), Stream::Err) => write(&mut captured.err),
+            (None, Stream::Out) => write(&mut io::stdout()),
+            (None, Stream::Err) => write(&mut io::stderr()),
+        })
+    }
+}
+
+impl Write for Stream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.with(|stream| stream.write(bytes))
+    }
+
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.with(|stream| stream.write_all(bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.with(|stream| stream.flush())
+    }
+}
+
+/// Writes to standard error. If that is closed, the command continues without its messages.
+pub fn print_error(text: &str) {
+    let _ = Stream::Err.write_all(text.as_bytes());
+}
+
+/// Resolves at Ctrl-C. Never resolves in a captured command, because a signal handler would keep Ctrl-C from ending the
+/// dashboard.
+pub async fn interrupted() {
+    if is_captured() || tokio::signal::ctrl_c().await.is_err() {
+        std::future::pending().await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::Barrier, thread};
+
+    use super::*;
+
+    #[test]
+    fn concurrent_commands_capture_only_their_own_output() {
+        let both_started = Barrier::new(2);
+        let run = |name: &str| {
+            let ((), captured) = capture(|| {
+                both_started.wait();
+                assert!(!Stream::Err.is_terminal());
+                writeln!(Stream::Out, "{name}").unwrap();
+                eprintln!("Warning: {name}");
+            });
+            let (out, err) = (format!("{name}\n").into(), format!("Warning: {name}\n").into());
+            assert_eq!(captured, Captured { out, err });
+            assert!(!is_captured());
+        };
+        thread::scope(|scope| {
+            scope.spawn(|| run("a"));
+            run("b");
+        });
+    }
+}

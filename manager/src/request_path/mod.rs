@@ -1,0 +1,101 @@
+//! The path of every call that a client makes to this daemon.
+//!
+//! ```text
+//!   control socket ─┐                       ┌─ Daemon, Restore, Diagnosis
+//!   dashboard ──────┼─ layers ─── switch ───┤
+//!   Engine API ─────┘                       └─ gateway ─ the manager's services, here or on the leader
+//! ```
+//!
+//! The layers are listed in [`RequestPath::with_layer`]. Each sees the method's path, the [`Entrance`] in the request's
+//! extensions, and the status of the response. To refuse a call, a layer answers `PERMISSION_DENIED` or `UNAUTHENTICATED`.
+//! Reads of the Engine API pass the layers too, but with empty bodies: see [`skep_client::backend::DirectCall`].
+
+mod log;
+mod origin;
+mod switch;
+
+use std::{
+    convert::Infallible,
+    task::{Context, Poll},
+};
+
+use http::{Request, Response, header::USER_AGENT};
+use skep_client::{
+    backend::Backend,
+    entrance::{DASHBOARD_USER_AGENT, Entrance},
+};
+use tonic::body::Body;
+use tower::{Layer, Service, ServiceBuilder, layer::util::Identity, util::BoxCloneSyncService};
+
+pub use self::{origin::Origin, switch::Switch};
+use crate::daemon::Daemon;
+
+type Layered = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
+
+/// The services of a daemon behind the layers. Cheap to clone.
+#[derive(Clone)]
+pub struct RequestPath {
+    daemon: Daemon,
+    service: Layered,
+}
+
+impl RequestPath {
+    /// The usual layers, and `innermost` after them.
+    pub fn with_layer<L>(daemon: Daemon, innermost: L) -> RequestPath
+    where
+        L: Layer<Switch>,
+        L::Service: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send>
+            + Clone
+            + Send
+            + Sync
+            + 'static,
+    {
+        let service = ServiceBuilder::new()
+            .map_request(identify)
+            .layer_fn(log::LogCalls)
+            .layer(innermost)
+            .service(Switch::new(daemon.clone()));
+        RequestPath { daemon, service: Layered::new(service) }
+    }
+
+    /// The daemon.
+    pub fn daemon(&self) -> &Daemon {
+        &self.daemon
+    }
+
+    /// Clients for this process, whose calls have this entrance.
+    pub fn backend(&self, entrance: Entrance) -> Backend {
+        Backend::new(self.service.clone()).with_entrance(entrance)
+    }
+}
+
+impl From<Daemon> for RequestPath {
+    fn from(daemon: Daemon) -> RequestPath {
+        RequestPath::with_layer(daemon, Identity::new())
+    }
+}
+
+impl Service<Request<Body>> for RequestPath {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = <Layered as Service<Request<Body>>>::Future;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.service.poll_ready(cx)
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        self.service.call(request)
+    }
+}
+
+/// Sets the entrance of a call on the control socket. Calls of this process already have theirs.
+fn identify(mut request: Request<Body>) -> Request<Body> {
+    let user_agent = request.headers().get(USER_AGENT).and_then(|value| value.to_str().ok());
+    let entrance = match user_agent.and_then(|text| text.split(' ').next()) {
+        Some(DASHBOARD_USER_AGENT) => Entrance::Dashboard,
+        _ => Entrance::ControlSocket,
+    };
+    request.extensions_mut().get_or_insert(entrance);
+    request
+}

@@ -1,0 +1,77 @@
+//! Who made a call, as a service on the leader sees it.
+
+use std::fmt;
+
+use skep_api::Caller;
+use skep_client::entrance::Entrance;
+use tonic::metadata::{MetadataMap, MetadataValue};
+
+/// The metadata that carries the entrance of a forwarded call. It is binary, because a subject may have any characters.
+const ENTRANCE_KEY: &str = "skep-entrance-bin";
+
+/// Who made a call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Origin {
+    /// The calling node. For a client's call, it is the manager that the client connected to.
+    pub caller: Caller,
+    /// How the client reached that manager. `None` for calls of a node itself, and of stock and older managers.
+    pub entrance: Option<Entrance>,
+}
+
+impl Origin {
+    /// The origin of a request; `None` if it did not pass a gateway.
+    pub fn of<T>(request: &tonic::Request<T>) -> Option<Origin> {
+        let caller = request.extensions().get::<Caller>()?.clone();
+        let forwarded = || {
+            let value = request.metadata().get_bin(ENTRANCE_KEY).filter(|_| caller.is_manager())?;
+            Entrance::parse(std::str::from_utf8(&value.to_bytes().ok()?).ok()?)
+        };
+        let entrance = request.extensions().get::<Entrance>().cloned().or_else(forwarded);
+        Some(Origin { caller, entrance })
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(entrance) = &self.entrance {
+            write!(f, "{entrance} on ")?;
+        }
+        write!(f, "node {}", self.caller.node_id)
+    }
+}
+
+/// Copies the entrance of a request into its metadata, which the gateway forwards to the leader. It replaces what the client
+/// sent there.
+pub(super) fn add_to_metadata<B>(request: &mut http::Request<B>) {
+    let mut metadata = MetadataMap::from_headers(std::mem::take(request.headers_mut()));
+    metadata.remove_bin(ENTRANCE_KEY);
+    if let Some(entrance) = request.extensions().get::<Entrance>() {
+        metadata
+            .insert_bin(ENTRANCE_KEY, MetadataValue::from_bytes(entrance.to_string().as_bytes()));
+    }
+    *request.headers_mut() = metadata.into_headers();
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_api::caller::{MANAGER_UNIT, WORKER_UNIT};
+
+    use super::*;
+
+    #[test]
+    fn only_a_manager_can_name_the_entrance_and_its_client_cannot() {
+        let entrance = Entrance::DockerTls { subject: "CN=zoë\n".into() };
+        let mut sent = http::Request::new(());
+        // "daemon", as a client's own claim.
+        sent.headers_mut().insert(ENTRANCE_KEY, "ZGFlbW9u".parse().unwrap());
+        sent.extensions_mut().insert(entrance.clone());
+        add_to_metadata(&mut sent);
+        for (unit, expected) in [(MANAGER_UNIT, Some(entrance)), (WORKER_UNIT, None)] {
+            let mut received = tonic::Request::new(());
+            *received.metadata_mut() = MetadataMap::from_headers(sent.headers().clone());
+            let caller = Caller { units: [unit.to_owned()].into(), ..Caller::anonymous("") };
+            received.extensions_mut().insert(caller);
+            assert_eq!(Origin::of(&received).unwrap().entrance, expected);
+        }
+    }
+}

@@ -1,4 +1,4 @@
-//! Who may use the dashboard: the one who has the link that was printed, or the password; then the browser with a session.
+//! Authentication: a browser signs in with a printed link or the password, and then has a session.
 
 use std::{
     collections::VecDeque,
@@ -18,13 +18,13 @@ use zeroize::Zeroizing;
 
 /// Random bytes of a token.
 const TOKEN_BYTES: usize = 32;
-/// Browsers that are signed in at once; the one that was idle for longest makes room.
+/// Maximum sessions; beyond it, the one that was idle for longest is dropped.
 const SESSIONS_MAX: usize = 64;
-/// A session ends when its browser did not come for so long.
-const IDLE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
-/// Pause after a wrong password or token, for all browsers together, so that nobody can try out many.
-const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
-/// The shortest password: one that can be guessed gives the swarm away.
+/// A session ends after this time without a request.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
+/// Delay after a wrong password or token, shared by all browsers to limit guessing.
+const REFUSAL_DELAY: Duration = Duration::from_secs(1);
+/// The minimum length of a password, which gives control of the swarm.
 const PASSWORD_CHARS_MIN: usize = 12;
 
 /// How people sign in.
@@ -53,13 +53,13 @@ impl Password {
     }
 }
 
-/// Why somebody was not signed in.
+/// Why a sign-in failed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignInError {
-    /// Not the unused link or the password.
+    /// The token or the password is wrong.
     #[error("{0}")]
     Wrong(&'static str),
-    /// Somebody has just tried another one.
+    /// The last failed attempt was too recent.
     #[error("{0}")]
     TooSoon(&'static str),
 }
@@ -73,12 +73,12 @@ struct Session {
 struct State {
     /// Digest of the unused link's token.
     link: Option<[u8; 32]>,
-    /// The one that was used last is last.
+    /// Ordered by last use, oldest first.
     sessions: VecDeque<Session>,
     refused_at: Option<Instant>,
 }
 
-/// Those who are signed in. Only digests are kept.
+/// The sessions of signed-in browsers. Only digests are kept.
 pub struct Sessions {
     access: Access,
     state: Mutex<State>,
@@ -91,7 +91,7 @@ impl fmt::Debug for Sessions {
 }
 
 impl Sessions {
-    /// Nobody yet.
+    /// Starts without sessions.
     pub fn new(access: Access) -> Sessions {
         let sessions = Sessions { access, state: Mutex::default() };
         sessions.renew_link(&mut sessions.lock());
@@ -103,10 +103,10 @@ impl Sessions {
         matches!(self.access, Access::Password(_))
     }
 
-    /// Starts a session for the one who has the link's token or the password, and returns its secret.
+    /// Starts a session if the link's token or the password is right, and returns its secret.
     pub fn sign_in(&self, secret: &str, now: Instant) -> Result<Zeroizing<String>, SignInError> {
         let mut state = self.lock();
-        if state.refused_at.is_some_and(|at| now.duration_since(at) < REFUSAL_PAUSE) {
+        if state.refused_at.is_some_and(|at| now.duration_since(at) < REFUSAL_DELAY) {
             return Err(SignInError::TooSoon("too many attempts; wait a second"));
         }
         let given = hashed(secret);
@@ -134,9 +134,9 @@ impl Sessions {
     pub fn is_signed_in(&self, session: &str, now: Instant) -> bool {
         let given = hashed(session);
         let mut state = self.lock();
-        state.sessions.retain(|session| now.duration_since(session.used_at) < IDLE_MAX);
+        state.sessions.retain(|session| now.duration_since(session.used_at) < IDLE_TIMEOUT);
         let found = state.sessions.iter().position(|session| is_equal(&session.id, &given));
-        let Some(mut session) = found.and_then(|place| state.sessions.remove(place)) else {
+        let Some(mut session) = found.and_then(|index| state.sessions.remove(index)) else {
             return false;
         };
         session.used_at = now;
@@ -186,7 +186,7 @@ mod tests {
     const DAY: Duration = Duration::from_secs(24 * 3600);
 
     #[test]
-    fn a_link_works_once_and_another_one_takes_its_place() {
+    fn a_link_works_once_and_is_replaced() {
         let (links, printed) = watch::channel(String::new());
         let sessions = Sessions::new(Access::Links(links));
         let now = Instant::now();
@@ -197,7 +197,7 @@ mod tests {
         let second = printed.borrow().clone();
         assert_ne!(first, second);
         assert!(matches!(sessions.sign_in(&second, now), Err(SignInError::TooSoon(_))));
-        assert!(sessions.sign_in(&second, now + REFUSAL_PAUSE).is_ok());
+        assert!(sessions.sign_in(&second, now + REFUSAL_DELAY).is_ok());
     }
 
     #[test]

@@ -16,7 +16,7 @@ macro_rules! assets {
     };
 }
 
-/// What every page begins with.
+/// The HTML document of all pages.
 pub const INDEX: Asset = Asset { name: "index.html", content: include_bytes!("../web/index.html") };
 
 const ALL: &[Asset] = assets! {

@@ -14,7 +14,7 @@ use rustls::{
 
 use crate::reply::Refusal;
 
-/// By which names browsers reach the dashboard.
+/// The host names that the dashboard accepts.
 #[derive(Clone, Debug)]
 pub enum Hosts {
     /// `localhost` and loopback addresses; the port does not matter, since it may be forwarded.
@@ -24,7 +24,7 @@ pub enum Hosts {
 }
 
 impl Hosts {
-    /// How addresses of the dashboard begin.
+    /// The scheme of the dashboard's URLs.
     pub fn scheme(&self) -> &'static str {
         match self {
             Hosts::Loopback => "http",
@@ -52,7 +52,7 @@ pub fn check(hosts: &Hosts, method: &Method, headers: &HeaderMap) -> Result<Auth
     let host = host.filter(|host| hosts.has(host.host())).ok_or(Refusal(
         StatusCode::MISDIRECTED_REQUEST,
         match hosts {
-            Hosts::Loopback => "this name is not the dashboard's; use localhost or 127.0.0.1",
+            Hosts::Loopback => "invalid host name; use localhost or 127.0.0.1",
             Hosts::Certificate(_) => {
                 "this name is not in the dashboard's certificate; use one that is"
             }
@@ -67,12 +67,15 @@ pub fn check(hosts: &Hosts, method: &Method, headers: &HeaderMap) -> Result<Auth
     // From the address bar, or from one of our pages.
     let site = text(header::HeaderName::from_static("sec-fetch-site")).unwrap_or("none");
     if !is_own || !matches!(site, "none" | "same-origin") {
-        return Err(Refusal(StatusCode::FORBIDDEN, "only the dashboard's own pages may ask this"));
+        return Err(Refusal(
+            StatusCode::FORBIDDEN,
+            "cross-site request refused; open the dashboard directly",
+        ));
     }
     Ok(host)
 }
 
-/// What every answer tells the browser.
+/// The security headers of every response.
 pub const HEADERS: [(&str, &str); 6] = [
     (
         "content-security-policy",

@@ -1,4 +1,4 @@
-//! What tasks write, as server-sent events.
+//! The logs of tasks, as server-sent events.
 
 use std::time::SystemTime;
 
@@ -21,28 +21,28 @@ use crate::{live::unix_ms, reply::event_stream, routes::Context};
 /// Lines of each task that are sent at the beginning.
 const TAIL_MAX: i64 = 10_000;
 
-/// Whose logs a page asks for.
+/// The query of a request for logs.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct Question {
+pub struct LogsQuery {
     service: String,
     task: String,
     tail: i64,
 }
 
 /// Answers with the last lines, and then with new ones.
-pub async fn follow(State(context): State<Context>, Query(question): Query<Question>) -> Response {
+pub async fn follow(State(context): State<Context>, Query(query): Query<LogsQuery>) -> Response {
     let ids = |id: String| if id.is_empty() { Vec::new() } else { vec![id] };
     let selector = LogSelector {
-        service_ids: ids(question.service),
-        task_ids: ids(question.task),
+        service_ids: ids(query.service),
+        task_ids: ids(query.task),
         ..LogSelector::default()
     };
     let options = LogSubscriptionOptions {
         streams: Vec::new(),
         follow: true,
         // A negative number stands for the last lines, as in SwarmKit.
-        tail: -question.tail.clamp(1, TAIL_MAX) - 1,
+        tail: -query.tail.clamp(1, TAIL_MAX) - 1,
         since: None,
     };
     let logs = LogStream::new(context.backend.clone(), selector, options);

@@ -1,4 +1,4 @@
-//! Answers that are no pages.
+//! Responses of the API.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -23,17 +23,17 @@ impl IntoResponse for Refusal {
     }
 }
 
-/// Server-sent events. Each stream takes one of `places` until it ends.
+/// Server-sent events. Each stream takes one of `permits` until it ends.
 pub fn event_stream(
-    places: &Arc<Semaphore>,
+    permits: &Arc<Semaphore>,
     frames: impl Stream<Item = Bytes> + Send + 'static,
 ) -> Response {
-    let Ok(place) = Arc::clone(places).try_acquire_owned() else {
+    let Ok(permit) = Arc::clone(permits).try_acquire_owned() else {
         let why = "too many pages are open; close some";
         return Refusal(StatusCode::SERVICE_UNAVAILABLE, why).into_response();
     };
     let frames = frames.map(move |frame| {
-        let _place = &place;
+        let _permit = &permit;
         Ok::<_, Infallible>(frame)
     });
     ([(header::CONTENT_TYPE, "text/event-stream")], Body::from_stream(frames)).into_response()

@@ -33,13 +33,13 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 /// Streams at once, of changes and logs together.
 const STREAMS_MAX: usize = 256;
 
-/// How the dashboard is used.
+/// The dashboard's configuration.
 pub struct Options {
     /// How people sign in.
     pub access: Access,
-    /// By which names browsers reach it.
+    /// The host names that it accepts.
     pub hosts: Hosts,
-    /// Whether pages can only look.
+    /// Whether commands that change the swarm are refused.
     pub read_only: bool,
     /// Runs the commands of pages.
     pub skep: Skep,
@@ -52,7 +52,7 @@ pub struct Inner {
     hosts: Hosts,
     read_only: bool,
     skep: Skep,
-    /// Places for streams.
+    /// Permits for streams.
     pub streams: Arc<Semaphore>,
     _tasks: JoinSet<()>,
 }
@@ -236,7 +236,7 @@ async fn run(State(context): State<Context>, Json(words): Json<Vec<String>>) -> 
 }
 
 async fn unknown() -> Refusal {
-    Refusal(StatusCode::NOT_FOUND, "there is nothing here")
+    Refusal(StatusCode::NOT_FOUND, "not found")
 }
 
 async fn asset(Path(name): Path<String>, headers: HeaderMap) -> Response {

@@ -35,7 +35,7 @@ await inBrowser(async (page) => {
   await banner.waitFor({ state: 'detached' });
 
   await cause('kill the daemon');
-  await banner.getByText('The daemon does not answer').waitFor();
+  await banner.getByText('The daemon is not responding').waitFor();
   await cause('restart the daemon');
   await banner.waitFor({ state: 'detached' });
   create('after-restart');

@@ -153,14 +153,14 @@ async function timeRange(page) {
   await page.waitForURL(/range=\d{4}-.+Z%2F\d{4}-.+Z$/);
   const shown = page.getByRole('navigation', { name: 'Time range' }).locator('[aria-current]');
   const times = await shown.filter({ hasText: ' to ' }).innerText();
-  await page.getByRole('link', { name: 'Events in this time' }).click();
+  await page.getByRole('link', { name: 'Events in this period' }).click();
   await page.waitForURL('**/events?range=*');
   await page.reload();
   assert.equal(await shown.innerText(), times);
   await visit(page, '/events?q=back-end&range=45m');
   await page.getByText('back-end').waitFor();
   await visit(page, '/events?q=back-end&range=2020-01-01/2020-01-02');
-  await page.getByText('Nothing happened in this time.').waitFor();
+  await page.getByText('No events in this period.').waitFor();
 }
 
 await inBrowser(async (page, browser) => {

@@ -59,13 +59,13 @@ export function serviceActions(service) {
     name: 'Update',
     title: `Update ${service.name}`,
     fields: [{ name: 'image', label: 'Image', type: 'text', value: service.image }],
-    note: 'Its tasks are replaced step by step.',
+    note: 'Its tasks are replaced in a rolling update.',
     words: ({ image }) => ['service', 'update', '--detach', `--image=${image}`, name],
   });
   actions.push({
     name: 'Restart',
     title: `Restart ${service.name}`,
-    note: 'All its tasks are replaced step by step, as in an update.',
+    note: 'All its tasks are replaced in a rolling update.',
     words: () => ['service', 'update', '--detach', '--force', name],
   });
   if (service.has_previous) {
@@ -95,7 +95,7 @@ export function nodeActions(node) {
     actions.push({
       name: 'Activate',
       title: `Activate ${node.name}`,
-      note: 'It takes new tasks. Those that run elsewhere stay there.',
+      note: 'It accepts new tasks. Tasks on other nodes do not move.',
       words: () => ['node', 'activate', name],
     });
   }
@@ -120,7 +120,7 @@ export function nodeActions(node) {
   if (node.manager?.reachability === 'reachable' && !node.manager.leader) {
     actions.push({
       name: 'Make leader',
-      title: `Hand leadership over to ${node.name}`,
+      title: `Transfer leadership to ${node.name}`,
       words: () => ['raft', 'transfer', name],
     });
   }
@@ -128,7 +128,7 @@ export function nodeActions(node) {
     actions.push({
       name: 'Remove',
       title: `Remove ${node.name}`,
-      destroys: 'The node can come back only with a join token.',
+      destroys: 'The node can rejoin only with a join token.',
       words: () => ['node', 'rm', name],
     });
   }
@@ -190,13 +190,13 @@ export function stackActions(name) {
     {
       name: 'Roll back',
       title: `Roll stack ${name} back`,
-      note: 'All its services go back to the last deployment that worked and was different.',
+      note: 'All its services return to the last successful deployment with different content.',
       words: () => ['stack', 'rollback', '--detach', name],
     },
     {
       name: 'Remove',
       title: `Remove stack ${name}`,
-      destroys: 'Its services, networks, secrets, configs and remembered deployments are removed.',
+      destroys: 'Its services, networks, secrets, configs and deployment history are removed.',
       words: () => ['stack', 'rm', name],
     },
   ];
@@ -207,7 +207,7 @@ export function deploymentActions(stack, number) {
   if (!stackActions(stack).length) return [];
   return [
     {
-      name: 'Go back to it',
+      name: 'Roll back to it',
       title: `Roll stack ${stack} back to deployment ${number}`,
       note: 'All its services, secrets and configs get the content of that deployment.',
       words: () => ['stack', 'rollback', '--detach', `--to=${number}`, stack],

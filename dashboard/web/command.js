@@ -37,7 +37,7 @@ export async function run(words) {
     const result = await answer.json();
     return answer.ok ? result : { code: 1, out: '', err: result.error };
   } catch {
-    return { code: 1, out: '', err: 'The dashboard does not answer. The command may have been carried out.' };
+    return { code: 1, out: '', err: 'The dashboard is not responding. The command may have been carried out.' };
   }
 }
 

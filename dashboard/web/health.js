@@ -162,18 +162,18 @@ export function outage() {
   const watch = swarm.tables.daemon.get('watch');
   if (connection.state === 'lost') {
     return [
-      'The dashboard does not answer',
-      `This is what was known ${span(Date.now() - connection.heardAt)} ago. The page goes on by itself.`,
+      'The dashboard is not responding',
+      `Last updated ${span(Date.now() - connection.heardAt)} ago. Reconnecting automatically.`,
     ];
   }
   if (daemon?.state === 'lost')
     return [
-      'The daemon does not answer',
-      `${capitalized(daemon.error)}. The page shows what was known, and goes on by itself.`,
+      'The daemon is not responding',
+      `${capitalized(daemon.error)}. Showing the last known state; reconnecting automatically.`,
     ];
   if (daemon?.state && daemon.state !== 'active')
     return [`The daemon is ${daemon.state}`, capitalized(daemon.error) || 'See skep status on its machine.'];
-  return watch?.error ? ['Changes do not arrive', `${capitalized(watch.error)}. The page goes on by itself.`] : null;
+  return watch?.error ? ['Live updates are interrupted', `${capitalized(watch.error)}. Retrying automatically.`] : null;
 }
 
 /** The node that leads; `undefined` if there is none. */

@@ -152,7 +152,7 @@ export function palette() {
         ),
       ),
     ),
-    !found.length && h('p.nothing', null, 'Nothing has this name.'),
+    !found.length && h('p.nothing', null, 'No matches.'),
   );
 }
 

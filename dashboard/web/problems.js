@@ -66,7 +66,7 @@ function room(tables) {
       level: 'hint',
       title: `${Math.round((100 * used) / total)} % of the memory is reserved`,
       href: path('nodes', '', { sort: 'Memory' }),
-      detail: 'If a node is lost, its tasks may find no place. Add a node, or reserve less.',
+      detail: 'If a node is lost, its tasks may not fit on the others. Add a node, or reserve less.',
     },
   ];
 }
@@ -124,7 +124,7 @@ const unchecked = (tables) =>
     'unchecked',
     [...tables.service.values()].filter(isUnchecked),
     'has no health check',
-    'Unless its image has one, an update goes on although the new version does not answer.',
+    'Unless its image has one, an update continues even if the new version does not respond.',
   );
 
 /** The managers send the most severe findings first. @type {Rule[]} */

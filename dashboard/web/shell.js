@@ -164,7 +164,7 @@ export function shell(page) {
       'main',
       { key: 'main', id: 'main', tabindex: '-1' },
       banner(),
-      connection.state === 'connecting' ? h('p.nothing', null, 'Reading the swarm…') : page,
+      connection.state === 'connecting' ? h('p.nothing', null, 'Loading the swarm…') : page,
     ),
     palette(),
     actionDialog(),

@@ -105,7 +105,7 @@ where
                     Poll::Ready(0) => return Poll::Ready(Ok(())),
                     read => read.is_ready(),
                 };
-            // After reading: if this process was late, the answer to a ping may have been waiting.
+            // After reading: if this process stalled, the answer to a ping may have been waiting.
             self.check_keepalive(cx)?;
             self.connection.run_calls();
             if self.poll_write(cx)?.is_ready() && self.connection.has_shut_down() {

@@ -97,7 +97,7 @@ async fn it_goes_on_when_the_daemon_is_back() {
 
     until("\"state\":\"active\"");
     skepd.kill();
-    until("nobody answers at its socket");
+    until("cannot connect to its socket");
     skepd.restart().await.unwrap();
     until("\"state\":\"active\"");
     let create = "echo x | \"$0\" config create later -";

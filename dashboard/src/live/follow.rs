@@ -26,8 +26,8 @@ use super::{
     tables::{Kind, Phase, Tables},
 };
 
-/// Pause before a broken watch is opened again.
-const RETRY: Duration = Duration::from_secs(1);
+/// Delay before a broken watch is opened again.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Kinds of objects that come from the store.
 const STORED: [Kind; 7] = [
     Kind::Cluster,
@@ -48,7 +48,7 @@ pub async fn run(live: Live, channel: Channel) {
         };
         live.change(|tables| tables.is_current = false);
         set_error(&live, &error);
-        sleep(RETRY).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 

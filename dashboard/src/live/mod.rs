@@ -31,12 +31,12 @@ use self::{
     tables::{Kind, Tables},
 };
 
-/// Changes are gathered for so long before they are sent, so that a commit with its consequences is one batch.
-const GATHER: Duration = Duration::from_millis(20);
-/// Pause between two batches: a person sees no more, and a browser can draw in between.
-const PAUSE: Duration = Duration::from_millis(80);
-/// A browser hears something at least this often, and knows by it that the connection stands.
-const BEAT: Duration = Duration::from_secs(5);
+/// Changes are gathered for this long before they are sent, so that a commit with its consequences is one batch.
+const GATHER_DELAY: Duration = Duration::from_millis(20);
+/// Minimum time between two batches: faster updates are not noticeable, and a browser can draw in between.
+const BATCH_INTERVAL: Duration = Duration::from_millis(80);
+/// A browser gets a message at least this often, so that it can detect a broken connection.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Events that are kept; each is some 300 bytes.
 const EVENTS_MAX: usize = 5_000;
@@ -93,9 +93,9 @@ impl Live {
     async fn publish(self) {
         loop {
             self.changed.notified().await;
-            sleep(GATHER).await;
+            sleep(GATHER_DELAY).await;
             self.publish_now();
-            sleep(PAUSE).await;
+            sleep(BATCH_INTERVAL).await;
         }
     }
 
@@ -135,14 +135,14 @@ struct Browser {
     live: Live,
     published: watch::Receiver<()>,
     position: Option<Position>,
-    /// How long it may hear nothing. One that is back and has missed nothing learns that at once.
+    /// The time until the next keepalive. A browser that reconnects and has missed nothing gets one at once.
     silence: Duration,
 }
 
 impl Browser {
     async fn next(&mut self) -> Vec<Bytes> {
         self.published.mark_unchanged();
-        let silence = std::mem::replace(&mut self.silence, BEAT);
+        let silence = std::mem::replace(&mut self.silence, KEEPALIVE_INTERVAL);
         let frames = self.frames();
         if !frames.is_empty() {
             return frames;
@@ -153,7 +153,7 @@ impl Browser {
         }
     }
 
-    /// What it lacks.
+    /// The messages that the browser has not received yet.
     fn frames(&mut self) -> Vec<Bytes> {
         let state = self.live.lock();
         let position = state.history.position();
@@ -232,7 +232,9 @@ mod tests {
         let frame = next(&mut second).await;
         assert!(frame.ends_with("data: {\"node\":{\"b\":\"b\"}}\n\n"), "{frame}");
         let mut current = Box::pin(live.stream(Some(id(&frame))));
-        assert!(timeout(PAUSE, next(&mut current)).await.unwrap().starts_with("event: beat\n"));
+        assert!(
+            timeout(BATCH_INTERVAL, next(&mut current)).await.unwrap().starts_with("event: beat\n")
+        );
         // One of another run of the dashboard.
         let mut other = Box::pin(live.stream(Some("1.1")));
         assert!(next(&mut other).await.starts_with("event: start\n"));

@@ -1,4 +1,4 @@
-//! What the store does not have, so that the daemon has to be asked: its own state, the raft group, and addresses in use.
+//! Polls the daemon for what the store does not have: its own state, the raft group, and addresses in use.
 //! Also takes the samples for plots.
 
 use std::time::{Duration, SystemTime};
@@ -22,22 +22,22 @@ use super::{
     unix_ms,
 };
 
-/// Interval between questions.
-const PERIOD: Duration = Duration::from_secs(1);
-/// Time for an answer: the daemon has it in memory, on this machine.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
-/// The leader looks at all tasks to count addresses. The next question waits so many times as long as the last one took …
-const USAGE_REST: u32 = 1_000;
+/// Interval between polls.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The daemon is on this machine and answers from memory, so 3 s is enough.
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// The leader looks at all tasks to count addresses. The delay until the next poll is this many times the duration of the last …
+const USAGE_DELAY_FACTOR: u32 = 1_000;
 /// … but at least this long …
-const USAGE_PAUSE_MIN: Duration = Duration::from_secs(5);
+const USAGE_DELAY_MIN: Duration = Duration::from_secs(5);
 /// … and at most this long.
-const USAGE_PAUSE_MAX: Duration = Duration::from_secs(60);
-/// Periods between two samples.
-const SAMPLE_PERIODS: u32 = 10;
+const USAGE_DELAY_MAX: Duration = Duration::from_secs(60);
+/// Polls between two samples.
+const POLLS_PER_SAMPLE: u32 = 10;
 
-/// Asks the daemon itself, until the end.
+/// Polls the daemon's own state. Never returns.
 pub async fn run(live: Live, channel: Channel) {
-    let mut ticks = interval(PERIOD);
+    let mut ticks = interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut sampler = Sampler::default();
     let mut daemon = DaemonClient::new(channel.clone());
@@ -53,16 +53,16 @@ pub async fn run(live: Live, channel: Channel) {
         set_daemon(&live, &status);
         set_raft(&live, raft.as_ref());
         let Some(raft) = raft else { continue };
-        if number % SAMPLE_PERIODS == 1 {
+        if number % POLLS_PER_SAMPLE == 1 {
             sampler.take(&live, &raft);
         }
     }
 }
 
-/// Asks what only the leader knows: how the managers are, and which addresses are in use. Without a leader this takes long, and
+/// Polls what only the leader knows: the state of the managers, and which addresses are in use. Without a leader this takes long, and
 /// nothing else may wait for it.
 pub async fn ask_leader(live: Live, backend: Backend) {
-    let mut ticks = interval(PERIOD);
+    let mut ticks = interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut usage_due = Instant::now();
     loop {
@@ -70,8 +70,9 @@ pub async fn ask_leader(live: Live, backend: Backend) {
         let asked = Instant::now();
         if asked >= usage_due {
             // After an error the old numbers stay.
-            let rest = set_usage(&live, &backend).await.map(|()| USAGE_REST * asked.elapsed());
-            usage_due = asked + rest.unwrap_or_default().clamp(USAGE_PAUSE_MIN, USAGE_PAUSE_MAX);
+            let rest =
+                set_usage(&live, &backend).await.map(|()| USAGE_DELAY_FACTOR * asked.elapsed());
+            usage_due = asked + rest.unwrap_or_default().clamp(USAGE_DELAY_MIN, USAGE_DELAY_MAX);
         }
         let filters = Filters { roles: vec![NodeRole::Manager.into()], ..Filters::default() };
         let request = ListNodesRequest { filters: Some(filters) };
@@ -91,7 +92,7 @@ pub async fn ask_leader(live: Live, backend: Backend) {
 fn reason(status: &Status) -> &str {
     // What a daemon answers has no source.
     if std::error::Error::source(status).is_some() {
-        return "nobody answers at its socket; check that skepd runs";
+        return "cannot connect to its socket; check that skepd runs";
     }
     status.message()
 }
@@ -99,8 +100,8 @@ fn reason(status: &Status) -> &str {
 async fn within<T>(
     answer: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, Status> {
-    let late = |_| Status::deadline_exceeded("the daemon does not answer; check its log");
-    Ok(timeout(ANSWER_MAX, answer).await.map_err(late)??.into_inner())
+    let timed_out = |_| Status::deadline_exceeded("the daemon does not answer; check its log");
+    Ok(timeout(CALL_TIMEOUT, answer).await.map_err(timed_out)??.into_inner())
 }
 
 fn set(live: &Live, kind: Kind, id: &str, row: &impl Serialize) {

@@ -1,35 +1,35 @@
-//! Counts restarts: tasks that take the place of one that ended by itself. Pure.
+//! Counts restarts: tasks that replace one that ended by itself. Pure.
 
 use std::collections::HashMap;
 
 use skep_proto::{skep::TaskSummary, swarmkit::TaskState};
 
-/// Places of tasks that are remembered. If more have ended and were not replaced, all are forgotten.
+/// Maximum slots that are remembered. If more have ended and were not replaced, all are forgotten.
 const ENDED_MAX: usize = 100_000;
 
 /// A replica of a service, or its task on a node.
 #[derive(PartialEq, Eq, Hash)]
-struct Place(String, u64, String);
+struct SlotKey(String, u64, String);
 
-fn place(task: &TaskSummary) -> Place {
+fn slot_key(task: &TaskSummary) -> SlotKey {
     let node = if task.slot == 0 { task.node_id.clone() } else { String::new() };
-    Place(task.service_id.clone(), task.slot, node)
+    SlotKey(task.service_id.clone(), task.slot, node)
 }
 
 /// The restarts so far.
 #[derive(Default)]
 pub struct Restarts {
     /// Where a task has ended by itself, with the version of its spec: an update is no restart.
-    ended: HashMap<Place, u64>,
+    ended: HashMap<SlotKey, u64>,
     count: u64,
 }
 
 impl Restarts {
-    /// Takes note of a task that was created or has changed.
+    /// Records a task that was created or has changed.
     pub fn see(&mut self, task: &TaskSummary, is_new: bool) {
         let version = task.spec_version;
         if is_new {
-            let was = self.ended.remove(&place(task));
+            let was = self.ended.remove(&slot_key(task));
             self.count += u64::from(was == Some(version));
             return;
         }
@@ -39,11 +39,11 @@ impl Restarts {
             if self.ended.len() >= ENDED_MAX {
                 self.ended.clear();
             }
-            self.ended.insert(place(task), version);
+            self.ended.insert(slot_key(task), version);
         }
     }
 
-    /// How many there were.
+    /// The number of restarts.
     pub fn count(&self) -> u64 {
         self.count
     }

@@ -243,7 +243,7 @@ pub fn service(service: &Service) -> impl Serialize + '_ {
     }
 }
 
-/// A task, as a list: there can be tens of thousands. `types.js` names the places.
+/// A task, as a list: there can be tens of thousands. `types.js` names the elements.
 pub fn task(task: &TaskSummary) -> impl Serialize + '_ {
     (
         &task.service_id,

@@ -20,15 +20,15 @@ use super::{
     unix_ms,
 };
 
-/// How far back it begins, as far as the manager still knows.
-const PAST: Duration = Duration::from_secs(3600);
-/// Pause before a broken stream is opened again.
-const RETRY: Duration = Duration::from_secs(2);
+/// How far back the timeline begins, if the manager still has the events.
+const LOOKBACK: Duration = Duration::from_secs(3600);
+/// Delay before a broken stream is opened again.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 const KINDS: [&str; 6] = ["node", "service", "network", "secret", "config", "cluster"];
 
 /// Adds events as they happen.
 pub async fn run(live: Live, backend: Backend) {
-    let mut since = Timestamp::from(SystemTime::now() - PAST);
+    let mut since = Timestamp::from(SystemTime::now() - LOOKBACK);
     loop {
         // What was seen already comes again, and has the same key.
         let query =
@@ -39,7 +39,7 @@ pub async fn run(live: Live, backend: Backend) {
                 add(&live, &event);
             }
         }
-        sleep(RETRY).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
@@ -52,7 +52,7 @@ fn add(live: &Live, event: &ObjectEvent) {
         id: &'e str,
         changes: &'e BTreeMap<String, String>,
     }
-    // Most updates are the managers' own, and say nothing to people.
+    // Most updates are the managers' own, and are of no interest to operators.
     if event.action == "update" && !event.attributes.keys().any(|key| key != "name") {
         return;
     }

@@ -123,6 +123,6 @@ export function eventsPage() {
       ]),
       rangeChoice(),
     ),
-    table('Events', COLUMNS, found, 'Nothing happened in this time.'),
+    table('Events', COLUMNS, found, 'No events in this period.'),
   ];
 }

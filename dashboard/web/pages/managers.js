@@ -22,7 +22,7 @@ const state = (member, leading) => {
 
 export function managersPage() {
   const raft = swarm.tables.raft.get('status');
-  if (!raft) return [heading('Managers', null), nothing('The daemon says nothing of its raft group.')];
+  if (!raft) return [heading('Managers', null), nothing('The raft status is not available.')];
   const { managers, margin, needed } = quorum();
   const cluster = [...swarm.tables.cluster.values()][0];
   const own = swarm.tables.daemon.get('status')?.node ?? '';
@@ -72,9 +72,9 @@ export function managersPage() {
       ['To apply', plural(raft.committed - raft.applied, 'entry', 'entries')],
       ['Last snapshot', raft.snapshot ? `entry ${number(raft.snapshot)}, ${bytes(raft.snapshot_bytes)}` : 'none yet'],
       ['Log', bytes(raft.log_bytes)],
-      ['Timing', raft.is_slow ? 'slow, as a stock manager needs it' : 'fast'],
+      ['Timing', raft.is_slow ? 'slow, for compatibility with stock managers' : 'fast'],
       [
-        'Root certificate until',
+        'Root certificate expires',
         cluster ? `${time(cluster.root_until)}${cluster.rotates_root ? ', being replaced' : ''}` : '',
       ],
       ['Keys on disk', cluster?.is_locked ? 'locked: managers need the unlock key to start' : 'not locked'],
@@ -83,7 +83,7 @@ export function managersPage() {
     section(
       'Last hours',
       rangeChoice(),
-      plot('Writes a second', [{ name: 'writes', level: 'plain', value: (sample) => sample.writes }]),
+      plot('Writes per second', [{ name: 'writes', level: 'plain', value: (sample) => sample.writes }]),
       plot('Elections', [{ name: 'elections', level: 'warn', isCount: true, value: (sample) => sample.elections }]),
     ),
   ];

@@ -19,7 +19,7 @@ function addresses(network) {
   const use = swarm.tables.usage.get(network.id);
   if (!use) return '';
   if (use.waits) return h('span.status.warn', { title: use.waits }, glyph('warn'), h('span', null, use.waits));
-  if (!use.total) return 'given by each node';
+  if (!use.total) return 'assigned by each node';
   const used = use.total - use.free;
   return h(
     'span.usage',
@@ -82,6 +82,6 @@ export function networksPage() {
     (swarm.tables.shortage.get('all') ?? []).map((text) =>
       h('p.warning', { key: text }, glyph('warn'), h('span', null, text)),
     ),
-    table('Networks', COLUMNS, rows, 'No network is like this.'),
+    table('Networks', COLUMNS, rows, 'No network matches the filter.'),
   ];
 }

@@ -100,5 +100,5 @@ export const nodesPage = () => [
       ['off', 'Drained or paused'],
     ]),
   ),
-  table('Nodes', COLUMNS, found(), 'No node is like this.'),
+  table('Nodes', COLUMNS, found(), 'No node matches the filter.'),
 ];

@@ -201,7 +201,7 @@ export function overviewPage() {
   const bad = now.filter((problem) => problem.level === 'bad').length;
   const name = leader()?.name;
   const isUsed = swarm.tables.service.size > 0;
-  const checked = isUsed ? (now.length ? plural(now.length, 'warning') : 'Everything runs') : 'Nothing runs yet';
+  const checked = isUsed ? (now.length ? plural(now.length, 'warning') : 'Everything runs') : 'No services yet';
   const calm = swarm.tables.finding.has('all') ? checked : 'Not checked yet';
   const title = bad ? `${plural(bad, 'problem')} now` : outage() ? 'Last known state' : calm;
   return [
@@ -224,9 +224,9 @@ export function overviewPage() {
           { name: 'waiting', level: 'warn', value: (sample) => sample.waiting },
         ]),
         plot('Restarts', [{ name: 'restarts', level: 'bad', isCount: true, value: (sample) => sample.restarts }]),
-        plot('Writes a second', [{ name: 'writes', level: 'plain', value: (sample) => sample.writes }]),
+        plot('Writes per second', [{ name: 'writes', level: 'plain', value: (sample) => sample.writes }]),
         plot('Elections', [{ name: 'elections', level: 'warn', isCount: true, value: (sample) => sample.elections }]),
-        h('a', { href: path('events', '', chosen('range') ? { range: chosen('range') } : {}) }, 'Events in this time'),
+        h('a', { href: path('events', '', chosen('range') ? { range: chosen('range') } : {}) }, 'Events in this period'),
       ),
       h(
         'div',
@@ -237,7 +237,7 @@ export function overviewPage() {
           failures(),
         ),
         hints.length > 0 &&
-          section('Could be better', null, h('ul.problems.hints', null, hints.slice(0, HINTS_MAX).map(problemLine))),
+          section('Recommendations', null, h('ul.problems.hints', null, hints.slice(0, HINTS_MAX).map(problemLine))),
       ),
     ),
   ];

@@ -61,7 +61,7 @@ function payloadsPage(kind) {
       `${capitalized(kind)}s`,
       columns,
       rows,
-      all.length ? `No ${kind} is like this.` : `No ${kind}s. Create one with skep ${kind} create.`,
+      all.length ? `No ${kind} matches the filter.` : `No ${kind}s. Create one with skep ${kind} create.`,
     ),
   ];
 }

@@ -77,7 +77,7 @@ function changes(service) {
     'Changed by the last update',
     null,
     error && h('p.failure', null, error),
-    value && !found.length && nothing('Nothing: its tasks were replaced as they are.'),
+    value && !found.length && nothing('Nothing: its tasks were replaced without changes.'),
     found.length > 0 &&
       h(
         'table.difference',

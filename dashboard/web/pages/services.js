@@ -105,7 +105,7 @@ export function servicesPage() {
       'Services',
       SERVICE_COLUMNS,
       rows,
-      swarm.tables.service.size ? 'No service is like this.' : 'There are no services yet.',
+      swarm.tables.service.size ? 'No service matches the filter.' : 'There are no services yet.',
     ),
   ];
 }

@@ -34,13 +34,13 @@ export function taskPage(id) {
       ['ID', h('code', null, id)],
     ]),
     section(
-      'Before and after it',
+      'Task history',
       null,
       table(
         'Other tasks of its slot',
         TASK_COLUMNS,
         others.sort((a, b) => b.at - a.at),
-        'It is the only one so far.',
+        'There are no other tasks in this slot.',
       ),
     ),
   ];

@@ -101,6 +101,6 @@ export function tasksPage() {
         ['all', 'With history'],
       ]),
     ),
-    table('Tasks', TASK_COLUMNS, rows, 'No task is like this.'),
+    table('Tasks', TASK_COLUMNS, rows, 'No task matches the filter.'),
   ];
 }

@@ -200,7 +200,7 @@ export function topologyPage() {
       'div.legend',
       null,
       ['■ running', '▄ starting', '□ waiting', '· stopping'].map((text) => h('span', { key: text }, text)),
-      bad > 0 && chosen('colour') !== 'service' && h('span', null, 'Red: its service is in trouble'),
+      bad > 0 && chosen('colour') !== 'service' && h('span', null, 'Red: its service has a problem'),
     ),
     h(
       'div.topology',

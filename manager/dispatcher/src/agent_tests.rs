@@ -33,7 +33,7 @@ use super::*;
 
 const PIPE_BYTES: usize = 1 << 14;
 
-/// A node's way to the dispatcher. The gateway is not in it: the caller is whom the pipe belongs to.
+/// A node's connection to the dispatcher, without a gateway: the caller is the owner of the pipe.
 struct Pipe {
     dispatcher: DispatcherService,
     node: Arc<str>,

@@ -8,12 +8,12 @@ use tokio::sync::Notify;
 
 use super::rate::WaitingQueues;
 
-/// How a task was touched. The greater one counts.
+/// How a task has changed. Of two changes, the greater one is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TaskChange {
     /// The node reported the end of the task, so secrets and configs may be released.
     Ended,
-    /// The node has to be told.
+    /// The change must be sent to the node.
     Changed,
 }
 
@@ -68,7 +68,7 @@ impl AssignmentQueue {
         AssignmentQueue { state: Mutex::default(), wake: Notify::new(), waiting }
     }
 
-    /// A task was touched.
+    /// Queues a change of a task.
     pub fn task(&self, task: TaskId, task_change: TaskChange) {
         self.change(|dirty| {
             let entry = dirty.tasks.entry(task).or_insert(task_change);
@@ -76,7 +76,7 @@ impl AssignmentQueue {
         });
     }
 
-    /// A volume was touched.
+    /// Queues a change of a volume.
     pub fn volume(&self, volume: VolumeId) {
         self.change(|dirty| {
             dirty.volumes.insert(volume);
@@ -88,13 +88,13 @@ impl AssignmentQueue {
         self.change(|dirty| *dirty = Dirty { everything: true, ..Dirty::default() });
     }
 
-    /// Another stream of the session took its place.
+    /// Marks the queue as replaced by another stream of the session.
     pub fn replaced(&self) {
         self.state.lock().replaced = true;
         self.wake.notify_one();
     }
 
-    /// Whether another stream took its place.
+    /// Whether another stream replaced this one.
     pub fn is_replaced(&self) -> bool {
         self.state.lock().replaced
     }

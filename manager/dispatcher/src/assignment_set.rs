@@ -58,7 +58,7 @@ impl AssignmentSet {
         }
     }
 
-    /// For a stream that has had so many messages.
+    /// For a stream that has already sent this many messages.
     pub fn after(self, messages: u64) -> AssignmentSet {
         AssignmentSet { number: messages, ..self }
     }

@@ -21,7 +21,7 @@ use super::{
     leadership::Leadership,
     session_stream::Messages,
     sessions::{Session, Signal},
-    timing::{DEFERRED_RECHECK_INTERVAL, STORM_WAIT_MAX},
+    timing::{DEFERRED_RECHECK_INTERVAL, STORM_WAIT_TIMEOUT},
 };
 
 /// The stream's state.
@@ -68,7 +68,7 @@ impl AssignmentStream {
 
     /// Waits until the complete set may be sent. The node keeps the tasks that it has meanwhile.
     async fn first(&mut self) -> Result<(View, Dirty), Status> {
-        let latest = self.leadership.now() + STORM_WAIT_MAX;
+        let latest = self.leadership.now() + STORM_WAIT_TIMEOUT;
         while let Some(end) = self.leadership.storm_end()
             && self.leadership.now() < latest
         {
@@ -143,7 +143,7 @@ impl AssignmentStream {
     }
 }
 
-/// Messages that are made of the store's state whenever something was touched. Ends after the first error.
+/// Messages that are made of the store's state whenever something has changed. Ends after the first error.
 fn messages<T: Send + 'static, S: Send + 'static>(
     assigned: AssignmentStream,
     sent: S,
@@ -194,7 +194,7 @@ pub(super) fn assignments(
     )
 }
 
-/// The tasks of the session's node, whole each time, for agents that know nothing else.
+/// The tasks of the session's node, complete in each message, for agents that do not support assignments.
 pub(super) fn tasks(leadership: Arc<Leadership>, session: Arc<Session>) -> Messages<TasksMessage> {
     let node = session.node;
     messages(AssignmentStream::new(leadership, session), node, |node, view, dirty, _| {

@@ -110,7 +110,7 @@ impl Scene {
         scene
     }
 
-    /// Makes a change of a task, and puts down whom it concerns as the fan-out does.
+    /// Makes a change of a task, and queues it for the affected nodes as the fan-out does.
     async fn change(&mut self, id: &str, new: Option<Task>) {
         let key: TaskId = id.parse().unwrap();
         let old = self.store.view().get::<Task>(&key).cloned();
@@ -442,7 +442,7 @@ proptest! {
 }
 
 #[tokio::test]
-async fn large_tasks_are_told_in_several_messages() {
+async fn large_tasks_are_sent_in_several_messages() {
     let mut scene = Scene::new().await;
     for n in 0..20 {
         let env = vec!["x".repeat(500 << 10)];

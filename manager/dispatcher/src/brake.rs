@@ -2,34 +2,34 @@
 //!
 //! When a few nodes fall silent, they have failed, and their tasks start elsewhere at once. When many do so together, the
 //! cause is more often a switch, a bad release or the leader's own network. The containers then still run, and starting
-//! all of them again would overload the nodes that are left. So only so many nodes may be declared down at once, and the
+//! all of them again would overload the nodes that are left. So only a limited number of nodes may be declared down at once, and the
 //! others follow slowly. Until then they are unknown, and keep their tasks.
 
 use std::{fmt, ops::Range, time::Duration};
 
 use skep_proto::lost_nodes::LostNodeLimits;
 
-use super::timing::RETURN_TIME;
+use super::timing::RECONNECT_TIMEOUT;
 
-/// So many silent nodes are no mass failure, unless they are all there are: starting their tasks again overloads nothing.
+/// Up to this many silent nodes are no mass failure, unless they are all nodes: restarting their tasks overloads nothing.
 const FEW_MAX: usize = 10;
-/// From so many nodes on it is suspicious that all of them are silent.
+/// With at least this many nodes, the silence of all of them is more likely a fault of the leader's network.
 const ALL_MIN: usize = 3;
-/// While most nodes are silent, the others are declared down so many times more slowly.
+/// While most nodes are silent, the rate of declaring them down is divided by this.
 const MOST_SLOWDOWN: f64 = 10.0;
-/// The least rate, in nodes a minute, so that any swarm repairs itself in the end.
+/// The minimum rate, in nodes a minute, so that any swarm repairs itself in the end.
 const PER_MINUTE_MIN: f64 = 1.0;
-/// When so many nodes are silent while as many have just come back, the silent ones are probably waiting behind them.
-const RETURNING_MIN: usize = 30;
-/// They are waited for no longer than this: some nodes may come and go all the time.
-const RETURNING_TIME_MAX: Duration = Duration::from_secs(10 * 60);
+/// If this many nodes are silent and as many have just reconnected, the silent ones are probably queued behind them.
+const RECONNECTING_MIN: usize = 30;
+/// Timeout for waiting for them, because some nodes may reconnect all the time.
+const RECONNECTING_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 /// How many of the nodes that run tasks are silent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Census {
-    /// All that were up lately.
+pub struct NodeCounts {
+    /// All nodes that were up recently.
     pub nodes: usize,
-    /// Of these, those that are overdue, silent, or were declared down lately.
+    /// Of these, those that are overdue, silent, or were declared down recently.
     pub silent: usize,
     /// Those that have just registered, and had not failed.
     pub returned: usize,
@@ -39,31 +39,32 @@ pub struct Census {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hold {
     /// More fell silent than may be lost at once.
-    Many(Census),
+    Many(NodeCounts),
     /// More than half are silent.
-    Most(Census),
+    Most(NodeCounts),
     /// None is left that could take over.
-    All(Census),
+    All(NodeCounts),
     /// Others keep coming back, as they do when the managers are overloaded.
-    Returning(Census),
+    Returning(NodeCounts),
 }
 
 impl fmt::Display for Hold {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Hold::Many(Census { nodes, silent, .. }) | Hold::Most(Census { nodes, silent, .. }) => {
+            Hold::Many(NodeCounts { nodes, silent, .. })
+            | Hold::Most(NodeCounts { nodes, silent, .. }) => {
                 write!(
                     f,
                     "{silent} of {nodes} nodes fell silent together, so their tasks move slowly"
                 )
             }
-            Hold::Returning(Census { nodes, silent, .. }) => {
+            Hold::Returning(NodeCounts { nodes, silent, .. }) => {
                 write!(
                     f,
                     "{silent} of {nodes} nodes are silent while many others reconnect, so their tasks stay for now"
                 )
             }
-            Hold::All(Census { nodes, .. }) => {
+            Hold::All(NodeCounts { nodes, .. }) => {
                 write!(f, "all {nodes} nodes fell silent together, so their tasks stay")
             }
         }
@@ -86,30 +87,30 @@ impl Brake {
         &mut self,
         now: Duration,
         limits: &LostNodeLimits,
-        census: Census,
+        counts: NodeCounts,
     ) -> (usize, Hold) {
-        let Census { nodes, silent, .. } = census;
+        let NodeCounts { nodes, silent, .. } = counts;
         let at_once = limits.at_once(nodes) as f64;
         let per_minute = (limits.per_minute(nodes) as f64).max(PER_MINUTE_MIN);
-        // Whoever allows the loss of all nodes at once wants no brake.
+        // A limit that allows the loss of all nodes at once disables the brake.
         let off = at_once >= nodes as f64 && limits.at_once.is_some();
         if off {
-            return (usize::MAX, Hold::Many(census));
+            return (usize::MAX, Hold::Many(counts));
         }
         if nodes >= ALL_MIN && silent >= nodes {
-            return (0, Hold::All(census));
+            return (0, Hold::All(counts));
         }
 
-        if self.are_returning(now, census) {
-            return (0, Hold::Returning(census));
+        if self.are_reconnecting(now, counts) {
+            return (0, Hold::Returning(counts));
         }
         if silent <= FEW_MAX.min(limits.at_once(nodes)) {
-            return (usize::MAX, Hold::Many(census));
+            return (usize::MAX, Hold::Many(counts));
         }
         let (at_once, per_minute, hold) = if silent > FEW_MAX && 2 * silent > nodes {
-            (1.0, (per_minute / MOST_SLOWDOWN).max(PER_MINUTE_MIN), Hold::Most(census))
+            (1.0, (per_minute / MOST_SLOWDOWN).max(PER_MINUTE_MIN), Hold::Most(counts))
         } else {
-            (at_once, per_minute, Hold::Many(census))
+            (at_once, per_minute, Hold::Many(counts))
         };
         let (before, at) = self.allowance.unwrap_or((at_once, now));
         let grown = before + per_minute * now.saturating_sub(at).as_secs_f64() / 60.0;
@@ -119,15 +120,15 @@ impl Brake {
         (allowance as usize, hold)
     }
 
-    fn are_returning(&mut self, now: Duration, census: Census) -> bool {
-        if census.silent.min(census.returned) >= RETURNING_MIN {
+    fn are_reconnecting(&mut self, now: Duration, counts: NodeCounts) -> bool {
+        if counts.silent.min(counts.returned) >= RECONNECTING_MIN {
             let since = if self.returning.contains(&now) { self.returning.start } else { now };
-            self.returning = since..now + RETURN_TIME;
+            self.returning = since..now + RECONNECT_TIMEOUT;
         }
-        self.returning.contains(&now) && now < self.returning.start + RETURNING_TIME_MAX
+        self.returning.contains(&now) && now < self.returning.start + RECONNECTING_TIMEOUT
     }
 
-    /// So many nodes were declared down.
+    /// Records that this many nodes were declared down.
     pub fn lost(&mut self, nodes: usize) {
         if let Some((allowance, _)) = &mut self.allowance {
             *allowance = (*allowance - nodes as f64).max(0.0);

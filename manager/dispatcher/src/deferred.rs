@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::{
     sessions::Session,
-    timing::{LOAD_BALANCER_SETTLE_TIME, LOAD_BALANCER_WAIT_MAX},
+    timing::{LOAD_BALANCER_SETTLE_DELAY, LOAD_BALANCER_TIMEOUT},
 };
 
 /// Since when the node has known each of its load balancers.
@@ -27,7 +27,7 @@ pub(super) struct LoadBalancers {
 }
 
 impl LoadBalancers {
-    /// The node is told of exactly these.
+    /// Records the load balancers that were sent to the node.
     pub fn announce(&mut self, node: &Node) {
         let now = Instant::now();
         let networks = node.attachments.iter().filter_map(|a| a.network.as_ref()?.id.parse().ok());
@@ -38,7 +38,7 @@ impl LoadBalancers {
     fn is_settled(&self, network: &NetworkId) -> bool {
         self.announced
             .get(network)
-            .is_some_and(|announced| announced.elapsed() >= LOAD_BALANCER_SETTLE_TIME)
+            .is_some_and(|announced| announced.elapsed() >= LOAD_BALANCER_SETTLE_DELAY)
     }
 }
 
@@ -64,7 +64,7 @@ impl DeferredTasks {
         let load_balancers = self.session.load_balancers.lock();
         let ready = overlays(task).all(|network| load_balancers.is_settled(&network));
         if ready
-            || self.since.entry(id).or_insert_with(Instant::now).elapsed() >= LOAD_BALANCER_WAIT_MAX
+            || self.since.entry(id).or_insert_with(Instant::now).elapsed() >= LOAD_BALANCER_TIMEOUT
         {
             self.since.remove(&id);
             return false;

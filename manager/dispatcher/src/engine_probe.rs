@@ -1,8 +1,8 @@
-//! Asks silent engines whether they are alive.
+//! Probes silent engines to find out whether they are alive.
 //!
-//! An engine that has closed its connection, or whose heartbeat is missing, is asked at once: a Docker Engine listens on its
-//! gossip port for as long as it lives. If nobody answers there either, the node is gone from two sides, and no longer
-//! waited for. That counts only for engines whose port answered this leader before, because a firewall may be in between.
+//! An engine that has closed its connection, or whose heartbeat is missing, is probed at once: a Docker Engine listens on its
+//! gossip port for as long as it runs. If that port does not answer either, the session expires
+//! at once. That counts only for engines whose port answered this leader before, because a firewall may be in between.
 //! An engine that does answer has the full grace. A refused connection is waited for longer than silence: it comes at once,
 //! also from a firewall or while the engine restarts, and containers outlive their engine.
 
@@ -33,12 +33,12 @@ const ATTEMPTS: u32 = 3;
 /// Attempts while connections are refused. They take as long as the grace of a small swarm.
 const REFUSED_ATTEMPTS: u32 = 8;
 /// Delay between two attempts.
-const ATTEMPT_PAUSE: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Engines are on the local network, so 1 s is enough.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// New engines whose port is tried each second.
 const FIRST_PROBES_MAX: usize = 20;
-/// Silent engines that are asked at a time. More at once are a mass failure, for which there is no hurry.
+/// Maximum concurrent probes. More silent engines are a mass failure, which the brake delays anyway.
 const PROBES_MAX: usize = 64;
 
 /// What is known of an engine's gossip port.
@@ -52,10 +52,10 @@ const HEARD_ONCE: u8 = 1;
 const UNTRIED: u8 = 2;
 const ANSWERED: u8 = 3;
 const UNKNOWN: u8 = 4;
-const BEING_ASKED: u8 = 5;
+const PROBING: u8 = 5;
 
 impl EnginePort {
-    /// Of a new session. Without an engine there is no port.
+    /// The state for a new session. A node without an engine has no port.
     pub fn new(has_engine: bool) -> EnginePort {
         EnginePort(AtomicU8::new(if has_engine { NEW } else { UNKNOWN }))
     }
@@ -78,7 +78,7 @@ impl EnginePort {
     }
 }
 
-/// Asks engines while this manager leads. Never returns.
+/// Probes engines while this manager leads. Never returns.
 pub(super) async fn run(leadership: &Leadership) {
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -97,7 +97,7 @@ pub(super) async fn run(leadership: &Leadership) {
             let is_new = session.port.is(UNTRIED) && first < FIRST_PROBES_MAX;
             if is_new || session.port.is(ANSWERED) && session.heartbeat.is_overdue(now) {
                 first += usize::from(is_new);
-                session.port.set(BEING_ASKED);
+                session.port.set(PROBING);
                 asking.push(ask(leadership, session.clone(), is_new));
             }
         });
@@ -111,18 +111,18 @@ async fn ask(leadership: &Leadership, session: Arc<Session>, is_new: bool) {
     });
     let Some(addr) = addr else { return session.port.set(UNKNOWN) };
     if is_new {
-        let answer = ask_port(addr).await;
+        let answer = probe_port(addr).await;
         return session.port.set(if answer == Answer::Open { ANSWERED } else { UNKNOWN });
     }
     for attempt in 1..=REFUSED_ATTEMPTS {
         if attempt > 1 {
-            sleep(ATTEMPT_PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
         if !session.heartbeat.is_overdue(leadership.listened()) {
             return session.port.set(ANSWERED);
         }
-        match ask_port(addr).await {
-            // It lives, and has the full grace. It may still die in that time, so it is asked again.
+        match probe_port(addr).await {
+            // It is alive, and gets the full grace period. It may still fail in that time, so it is probed again.
             Answer::Open => return session.port.set(ANSWERED),
             Answer::Silence if attempt >= ATTEMPTS => break,
             Answer::Silence | Answer::Refused => {}
@@ -132,7 +132,7 @@ async fn ask(leadership: &Leadership, session: Arc<Session>, is_new: bool) {
     leadership.liveness.lock().gone(&session.node, session.id, leadership.listened());
 }
 
-/// What a node says at its gossip port.
+/// The result of a probe of a gossip port.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Answer {
     /// An engine listens there.
@@ -143,7 +143,7 @@ enum Answer {
     Silence,
 }
 
-async fn ask_port(addr: IpAddr) -> Answer {
+async fn probe_port(addr: IpAddr) -> Answer {
     let connecting = TcpStream::connect((addr, GOSSIP_PORT));
     match timeout(CONNECT_TIMEOUT, connecting).await {
         Ok(Ok(_)) => Answer::Open,

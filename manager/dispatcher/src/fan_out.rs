@@ -81,7 +81,7 @@ pub(super) fn dispatch_event(leadership: &Leadership, event: &Event) {
     }
 }
 
-/// The nodes to notify of a task's change. A node's own report is no news to it, but the end of a task releases its
+/// The nodes to notify of a task's change. A node's own report is not sent back to it, but the end of a task releases its
 /// secrets and configs.
 pub(super) fn affected_nodes<'a>(
     old: Option<&'a Task>,

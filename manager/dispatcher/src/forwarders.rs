@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use super::{
     leadership::Leadership,
-    timing::{RETURN_TIME, SWEEP_INTERVAL},
+    timing::{RECONNECT_TIMEOUT, SWEEP_INTERVAL},
 };
 
 /// The grace of such nodes, in heartbeat periods after a heartbeat is missing.
@@ -27,7 +27,7 @@ pub(super) async fn run(leadership: &Leadership) {
         sleep(SWEEP_INTERVAL).await;
         let now = leadership.listened();
         let unreachable = leadership.group.members().into_iter().filter(|member| !member.reachable);
-        unreliable.extend(unreachable.map(|member| (member.node_id, now + RETURN_TIME)));
+        unreliable.extend(unreachable.map(|member| (member.node_id, now + RECONNECT_TIMEOUT)));
         unreliable.retain(|_, until| *until > now);
         if unreliable.is_empty() {
             continue;
@@ -39,7 +39,7 @@ pub(super) async fn run(leadership: &Leadership) {
             else {
                 return;
             };
-            // The manager's own machine has no other way.
+            // The manager's own machine has no other route.
             let daemon = view.get::<Node>(&session.node).and_then(|node| label(node, DAEMON_LABEL));
             if daemon.unwrap_or(session.node.as_str()) != &**manager {
                 session.heartbeat.prolong(grace);

@@ -41,8 +41,8 @@ use super::{
     status_reports::Reports,
     storm::Storm,
     timing::{
-        FORMER_SESSION_PERIODS, GOSSIP_PORT_RELEASE_TIME, GRACE_PERIODS, HEARTBEAT_JITTER,
-        NODE_WRITES_QUEUED_MAX, RETURN_TIME, Registrations, UNKNOWN_GRACE_PERIODS,
+        FORMER_SESSION_PERIODS, GOSSIP_PORT_RELEASE_DELAY, GRACE_PERIODS, HEARTBEAT_JITTER,
+        NODE_WRITES_QUEUED_MAX, RECONNECT_TIMEOUT, Registrations, UNKNOWN_GRACE_PERIODS,
         configured_period, jittered, overdue_after, period_for, to_slot,
     },
 };
@@ -61,7 +61,7 @@ pub(super) struct Leadership {
     pub reported: Notify,
     pub cluster_info: watch::Sender<Arc<ClusterInfo>>,
     pub metrics: DispatcherMetrics,
-    /// Of the messages with assignments.
+    /// Limits the rate of assignment messages.
     pub message_rate: MessageRate,
     pub listening_time: ListeningTime,
     /// The heartbeat period when the leadership began.
@@ -88,7 +88,7 @@ impl Leadership {
             own_node: config.node_id.to_string(),
             clock: config.clock.clone(),
             sessions: Sessions::default(),
-            liveness: Mutex::new(lives_at_start(&view)),
+            liveness: Mutex::new(initial_liveness(&view)),
             reports: Mutex::default(),
             reported: Notify::new(),
             cluster_info: watch::Sender::default(),
@@ -109,7 +109,7 @@ impl Leadership {
         (Arc::new(leadership), queue)
     }
 
-    /// The time in which this manager could hear its nodes since the leadership began.
+    /// The time in which this manager could receive heartbeats since the leadership began.
     pub fn listened(&self) -> Duration {
         self.listening_time.now()
     }
@@ -172,7 +172,7 @@ impl Leadership {
         self.sessions.end(&node, End::Superseded);
         self.write(node, Some(NodeChange::Ready { description, addr })).await?;
         if new_local_engine {
-            sleep(GOSSIP_PORT_RELEASE_TIME).await;
+            sleep(GOSSIP_PORT_RELEASE_DELAY).await;
         }
         self.unless_over(self.open_session(node, has_engine))
     }
@@ -206,7 +206,7 @@ impl Leadership {
     /// The node's session with this ID, which an earlier leader opened.
     ///
     /// That shows only that the node is still connected to a manager. Until its next heartbeat it has the deadline of the
-    /// nodes that have not come.
+    /// nodes that have not registered.
     pub fn resume(&self, node: NodeId, id: &str) -> Result<Arc<Session>, Status> {
         let view = self.store.view();
         let stored = view.get::<Node>(&node).ok_or(End::NotRegistered)?;
@@ -233,7 +233,7 @@ impl Leadership {
     }
 
     /// Undoes [`resume`](Self::resume), unless the node has registered since.
-    pub fn give_up_resumed(&self, session: &Session) {
+    pub fn drop_resumed(&self, session: &Session) {
         let mut liveness = self.liveness.lock();
         if liveness.session_of(&session.node) == Some(session.id) {
             liveness.unknown(session.node, UNKNOWN_GRACE_PERIODS * self.first_period);
@@ -298,7 +298,7 @@ impl Leadership {
         result.await.map_err(|_| WriteError::Over)?
     }
 
-    /// Has a change of a node written, some time soon.
+    /// Queues a change of a node for writing.
     pub async fn write_later(&self, node: NodeId, change: NodeChange) {
         let write = NodeWrite { node, change: Some(change), done: None };
         // Fails only after the leadership has ended.
@@ -331,12 +331,12 @@ impl Leadership {
             return;
         }
         let (now, mut liveness) = (self.listened(), self.liveness.lock());
-        if !liveness.is_excused(now) {
+        if !liveness.are_deadlines_extended(now) {
             tracing::info!(
                 "hundreds of nodes register at once; none is marked as down until that ends"
             );
         }
-        liveness.excuse(now + RETURN_TIME);
+        liveness.extend_deadlines(now + RECONNECT_TIMEOUT);
     }
 
     /// The heartbeat period.
@@ -369,18 +369,18 @@ fn period_of(tables: &Tables) -> Duration {
 }
 
 /// The initial liveness of all nodes.
-fn lives_at_start(tables: &Tables) -> Liveness {
+fn initial_liveness(tables: &Tables) -> Liveness {
     let grace = period_of(tables) * UNKNOWN_GRACE_PERIODS;
-    let mut lives = Liveness::default();
+    let mut liveness = Liveness::default();
     for node in tables.all::<Node>() {
         let Ok(id) = node.id.parse() else { continue };
         match node.status.as_ref().map(|s| s.state()) {
-            Some(State::Down) => lives.down_before(id),
-            _ => lives.unknown(id, grace),
+            Some(State::Down) => liveness.down_before(id),
+            _ => liveness.unknown(id, grace),
         }
-        lives.set_runs_tasks(&id, runs_tasks(node, node.description.as_ref()));
+        liveness.set_runs_tasks(&id, runs_tasks(node, node.description.as_ref()));
     }
-    lives
+    liveness
 }
 
 #[cfg(test)]

@@ -67,7 +67,7 @@ use tonic::Status;
 
 pub use self::metrics::DispatcherMetrics;
 pub use self::service::calling_node;
-use self::{leadership::Leadership, node_writes::NodeWrite, timing::LEADER_START_WAIT_MAX};
+use self::{leadership::Leadership, node_writes::NodeWrite, timing::LEADER_START_TIMEOUT};
 
 /// The dispatcher's configuration.
 #[derive(Clone)]
@@ -149,7 +149,7 @@ impl DispatcherService {
                 began.await;
             }
         };
-        match timeout(LEADER_START_WAIT_MAX, begins).await {
+        match timeout(LEADER_START_TIMEOUT, begins).await {
             Ok(leadership) => Ok(leadership),
             Err(_) => self.leadership(),
         }

@@ -1,7 +1,7 @@
-//! The time in which this manager could hear its nodes. Pure.
+//! The time in which the leader could receive heartbeats. Pure.
 //!
-//! A leader that is late, suspended or without CPU does not read the heartbeats that wait in its sockets. That is no node's
-//! silence. So the deadlines of nodes are on a time line of their own, which stands still meanwhile.
+//! A leader that is overloaded or suspended does not read the heartbeats in its sockets. That must not count against its
+//! nodes, so their deadlines use a separate clock, which stops while the leader stalls.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -10,12 +10,12 @@ use std::{
 
 use super::timing::{CALL_TIMEOUT, SWEEP_INTERVAL};
 
-/// A sweep that is later than this was held up, and so was everything else.
-const LATE: Duration = SWEEP_INTERVAL;
-/// Lateness is forgotten after ten times as long on time.
-const RECOVERY: u32 = 10;
+/// A sweep that is delayed by more than this means that the whole process stalled.
+const STALL_THRESHOLD: Duration = SWEEP_INTERVAL;
+/// A stall is forgotten after ten times its duration without another one.
+const RECOVERY_FACTOR: u32 = 10;
 
-/// The time line. It is read by all calls, and advanced by the sweep.
+/// The clock. It is read by all calls, and advanced by the sweep.
 #[derive(Debug, Default)]
 pub struct ListeningTime {
     ms: AtomicU64,
@@ -33,39 +33,39 @@ impl ListeningTime {
     }
 }
 
-/// What a sweep learns of the time since the one before.
+/// Whether the leader stalled since the previous sweep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Since {
-    /// This manager could hear its nodes.
-    Heard,
-    /// It was late, and judges nobody now.
-    Late,
-    /// It was late for so long that its nodes gave up their calls, and have to register again.
+pub enum SweepTiming {
+    /// The leader was running, and could receive heartbeats.
+    OnTime,
+    /// The leader stalled, so no node expires in this sweep.
+    Stalled,
+    /// It stalled for so long that the calls of its nodes timed out, and they have to register again.
     LostSessions,
 }
 
-/// Watches how late the sweeps are.
+/// Detects stalls of the leader by the delay of its sweeps.
 #[derive(Debug, Default)]
-pub struct Lateness {
+pub struct StallDetector {
     recent: Duration,
 }
 
-impl Lateness {
-    /// Counts the time since the last sweep: `steady` by the monotonic clock, `wall` by the calendar's, which alone goes on
+impl StallDetector {
+    /// Counts the time since the last sweep: `steady` by the monotonic clock, `wall` by the system clock, which also advances
     /// while the machine is suspended.
-    pub fn sweep(&mut self, time: &ListeningTime, steady: Duration, wall: Duration) -> Since {
-        let late = steady.max(wall).saturating_sub(SWEEP_INTERVAL);
-        if late <= LATE {
+    pub fn sweep(&mut self, time: &ListeningTime, steady: Duration, wall: Duration) -> SweepTiming {
+        let delay = steady.max(wall).saturating_sub(SWEEP_INTERVAL);
+        if delay <= STALL_THRESHOLD {
             time.advance(steady);
-            self.recent = self.recent.saturating_sub(steady / RECOVERY);
-            return Since::Heard;
+            self.recent = self.recent.saturating_sub(steady / RECOVERY_FACTOR);
+            return SweepTiming::OnTime;
         }
-        self.recent += late;
+        self.recent += delay;
         if self.recent < CALL_TIMEOUT {
-            return Since::Late;
+            return SweepTiming::Stalled;
         }
         self.recent = Duration::ZERO;
-        Since::LostSessions
+        SweepTiming::LostSessions
     }
 }
 
@@ -74,19 +74,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_stands_still_while_the_manager_is_late() {
+    fn time_in_which_the_leader_stalled_does_not_count() {
         let ms = Duration::from_millis;
-        let (time, mut lateness) = (ListeningTime::default(), Lateness::default());
-        let mut sweep = |steady, wall| (lateness.sweep(&time, ms(steady), ms(wall)), time.now());
-        assert_eq!(sweep(250, 250), (Since::Heard, ms(250)));
-        assert_eq!(sweep(400, 400), (Since::Heard, ms(650)));
-        assert_eq!(sweep(3_000, 3_000), (Since::Late, ms(650)), "a stall");
-        assert_eq!(sweep(250, 250), (Since::Heard, ms(900)));
-        assert_eq!(sweep(2_500, 2_500), (Since::LostSessions, ms(900)), "one more soon after");
-        assert_eq!(sweep(250, 3_600_000), (Since::LostSessions, ms(900)), "suspended for an hour");
+        let (time, mut stalls) = (ListeningTime::default(), StallDetector::default());
+        let mut sweep = |steady, wall| (stalls.sweep(&time, ms(steady), ms(wall)), time.now());
+        assert_eq!(sweep(250, 250), (SweepTiming::OnTime, ms(250)));
+        assert_eq!(sweep(400, 400), (SweepTiming::OnTime, ms(650)));
+        assert_eq!(sweep(3_000, 3_000), (SweepTiming::Stalled, ms(650)), "a stall");
+        assert_eq!(sweep(250, 250), (SweepTiming::OnTime, ms(900)));
+        assert_eq!(
+            sweep(2_500, 2_500),
+            (SweepTiming::LostSessions, ms(900)),
+            "one more soon after"
+        );
+        assert_eq!(
+            sweep(250, 3_600_000),
+            (SweepTiming::LostSessions, ms(900)),
+            "suspended for an hour"
+        );
         for _ in 0..200 {
-            assert_eq!(sweep(250, 250).0, Since::Heard);
+            assert_eq!(sweep(250, 250).0, SweepTiming::OnTime);
         }
-        assert_eq!(sweep(3_000, 3_000).0, Since::Late, "the earlier ones are forgotten");
+        assert_eq!(sweep(3_000, 3_000).0, SweepTiming::Stalled, "the earlier ones are forgotten");
     }
 }

@@ -1,4 +1,4 @@
-//! Liveness of nodes. Pure: the time is a parameter, and stands still while this manager could not hear them
+//! Liveness of nodes. Pure: the time is a parameter, and stops while the leader stalls
 //! (`listening_time`).
 //!
 //! A heartbeat only moves the deadline in its session's [`HeartbeatDeadline`]. The queue notices that when the old
@@ -28,14 +28,15 @@ use skep_proto::{
 };
 
 use super::{
-    brake::{Brake, Census, Hold},
-    timing::{LOST_LATELY, ORPHANED_AFTER, RETURN_TIME, return_time},
+    brake::{Brake, Hold, NodeCounts},
+    timing::{ORPHANED_AFTER, RECENT_LOSS_WINDOW, RECONNECT_TIMEOUT, reconnect_timeout},
 };
 
 /// How often nodes that the brake holds are looked at again. Each time, all nodes are counted.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
-/// Nodes that come and go hold up the others for one part of the time in so many and one.
-const RETURN_PAUSES: u32 = 2;
+/// After an extension for reconnecting nodes, there is none for this many times its duration. So flapping nodes delay the
+/// detection of failures for at most a third of the time.
+const EXTENSION_COOLDOWN_FACTOR: u32 = 2;
 
 /// When a session's next heartbeat is missing, and when the session expires without one.
 #[derive(Debug, Default)]
@@ -93,11 +94,11 @@ enum NodeState {
     /// Its deadline has expired, and it is not declared down yet.
     Silent { registered: bool },
     /// Down. It counts as part of a mass failure for a while.
-    Down { lately_until: u64, orphaned_at: u64 },
+    Down { recent_until: u64, orphaned_at: u64 },
 }
 
 impl NodeState {
-    /// When something happens unless the node does something. `None` for silent nodes: they are in a queue of their own.
+    /// When the state expires. `None` for silent nodes: they have their own queue.
     fn deadline(&self) -> Option<u64> {
         match self {
             NodeState::Unknown { deadline } | NodeState::Registering { deadline } => {
@@ -110,7 +111,7 @@ impl NodeState {
     }
 }
 
-/// What became of a node whose deadline has expired.
+/// The new state of a node whose deadline has expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expired {
     /// It is silent. Its session is over, if it had one.
@@ -141,22 +142,22 @@ pub enum Expired {
     },
 }
 
-/// The lives of all nodes, in order of their deadlines.
+/// The liveness of all nodes, in order of their deadlines.
 #[derive(Debug, Default)]
 pub struct Liveness {
     nodes: HashMap<NodeId, Watched>,
     // Holds, for each node, the entry of its `queued_as`; entries of other numbers are stale.
     queue: BinaryHeap<Reverse<(u64, u64, NodeId)>>,
     queued: u64,
-    /// Silent nodes, the first one first, with their `queued_as` and whether they were reported as held.
+    /// Silent nodes, oldest first, with their `queued_as` and whether they were reported as held.
     silent: VecDeque<(NodeId, u64, bool)>,
     brake: Brake,
     /// When the brake decides again about nodes that it holds.
     next_release: Duration,
-    /// Nobody is silent before this time.
-    excused_until: Duration,
-    /// Before this time a silent node that comes back excuses no others.
-    next_return: Duration,
+    /// No deadline expires before this time.
+    extended_until: Duration,
+    /// Before this time, a silent node that reconnects does not extend the deadlines of others.
+    next_extension: Duration,
 }
 
 #[derive(Debug)]
@@ -165,8 +166,8 @@ struct Watched {
     queued_as: u64,
     /// Managers without an engine run no tasks, so their silence says nothing about the others.
     runs_tasks: bool,
-    /// Until when it counts as one that has just come back.
-    returned_until: u64,
+    /// Until when it counts as just reconnected.
+    reconnected_until: u64,
 }
 
 impl Liveness {
@@ -177,18 +178,18 @@ impl Liveness {
 
     /// The node is registering, and is silent unless it succeeds within `grace`.
     pub fn registering(&mut self, node: NodeId, now: Duration, grace: Duration) {
-        // One that comes back after a mass failure is followed by others. They get the time for it.
-        if self.is_silent(&node) && now >= self.next_return {
-            let returned = now + return_time(self.silent.len());
-            self.excuse(returned);
-            self.next_return = returned + RETURN_PAUSES * (returned - now);
+        // If one node reconnects after a mass failure, others are likely to follow, so they get time for it.
+        if self.is_silent(&node) && now >= self.next_extension {
+            let returned = now + reconnect_timeout(self.silent.len());
+            self.extend_deadlines(returned);
+            self.next_extension = returned + EXTENSION_COOLDOWN_FACTOR * (returned - now);
         }
         if let Some(watched) = self
             .nodes
             .get_mut(&node)
             .filter(|watched| !matches!(watched.state, NodeState::Down { .. }))
         {
-            watched.returned_until = millis(now + RETURN_TIME);
+            watched.reconnected_until = millis(now + RECONNECT_TIMEOUT);
         }
         self.set(node, NodeState::Registering { deadline: millis(now + grace) });
     }
@@ -201,10 +202,10 @@ impl Liveness {
     /// The node was down when the leadership began.
     pub fn down_before(&mut self, node: NodeId) {
         let orphaned_at = millis(ORPHANED_AFTER);
-        self.set(node, NodeState::Down { lately_until: 0, orphaned_at });
+        self.set(node, NodeState::Down { recent_until: 0, orphaned_at });
     }
 
-    /// The node is gone, unless it has another session: it is not waited for.
+    /// Expires the session at once, unless the node has another one.
     pub fn gone(&mut self, node: &NodeId, session: SessionId, now: Duration) {
         let heartbeat = match self.nodes.get(node).map(|watched| &watched.state) {
             Some(NodeState::Live { session: held, heartbeat, .. }) if *held == session => {
@@ -228,17 +229,17 @@ impl Liveness {
         self.nodes.remove(node);
     }
 
-    /// No silence counts before `until`: the nodes have lost their sessions through a fault of this manager.
-    pub fn excuse(&mut self, until: Duration) {
-        self.excused_until = self.excused_until.max(until);
+    /// No deadline expires before `until`, so that nodes that lost their sessions have time to reconnect.
+    pub fn extend_deadlines(&mut self, until: Duration) {
+        self.extended_until = self.extended_until.max(until);
     }
 
-    /// Whether no silence counts at `now`.
-    pub fn is_excused(&self, now: Duration) -> bool {
-        now < self.excused_until
+    /// Whether an extension of all deadlines is in effect at `now`.
+    pub fn are_deadlines_extended(&self, now: Duration) -> bool {
+        now < self.extended_until
     }
 
-    /// The nodes that have not come yet.
+    /// The nodes that have not registered with this leader yet.
     pub fn still_unknown(&self) -> Vec<NodeId> {
         let mut nodes: Vec<_> = self
             .nodes
@@ -250,7 +251,7 @@ impl Liveness {
         nodes
     }
 
-    /// The node has not come yet.
+    /// Whether the node has not registered with this leader yet.
     pub fn is_unknown(&self, node: &NodeId) -> bool {
         self.nodes.get(node).is_some_and(|w| matches!(w.state, NodeState::Unknown { .. }))
     }
@@ -282,13 +283,13 @@ impl Liveness {
     pub fn is_due(&self, now: Duration) -> bool {
         let expired = self.queue.peek().is_some_and(|Reverse((at, ..))| *at <= millis(now));
         let held = !self.silent.is_empty() && now >= self.next_release;
-        !self.is_excused(now) && (expired || held)
+        !self.are_deadlines_extended(now) && (expired || held)
     }
 
     /// What has happened by `now`, in order.
     pub fn sweep(&mut self, now: Duration, limits: &LostNodeLimits) -> Vec<Expired> {
         let mut expired = Vec::new();
-        if self.is_excused(now) {
+        if self.are_deadlines_extended(now) {
             return expired;
         }
         while let Some(Reverse((at, number, node))) = self.queue.peek().copied() {
@@ -333,16 +334,16 @@ impl Liveness {
             return;
         }
         self.next_release = now + RELEASE_INTERVAL;
-        let (allowed, hold) = self.brake.allows(now, limits, self.census(now));
+        let (allowed, hold) = self.brake.allows(now, limits, self.counts(now));
         let released: Vec<_> = self.silent.drain(..allowed.min(self.silent.len())).collect();
         self.brake.lost(released.len());
         for (node, ..) in released {
             let state = self.nodes.get(&node).map(|watched| &watched.state);
             let registered = matches!(state, Some(NodeState::Silent { registered: true }));
             expired.push(Expired::Down { node, registered });
-            let (lately_until, orphaned_at) = (now + LOST_LATELY, now + ORPHANED_AFTER);
-            let (lately_until, orphaned_at) = (millis(lately_until), millis(orphaned_at));
-            self.set(node, NodeState::Down { lately_until, orphaned_at });
+            let (recent_until, orphaned_at) = (now + RECENT_LOSS_WINDOW, now + ORPHANED_AFTER);
+            let (recent_until, orphaned_at) = (millis(recent_until), millis(orphaned_at));
+            self.set(node, NodeState::Down { recent_until, orphaned_at });
         }
         for (node, _, reported) in self.silent.iter_mut().filter(|(.., reported)| !reported) {
             *reported = true;
@@ -350,21 +351,21 @@ impl Liveness {
         }
     }
 
-    fn census(&self, now: Duration) -> Census {
-        let mut census = Census::default();
+    fn counts(&self, now: Duration) -> NodeCounts {
+        let mut counts = NodeCounts::default();
         for watched in self.nodes.values().filter(|watched| watched.runs_tasks) {
             let silent = match &watched.state {
                 // Down for long: not part of what is happening now.
-                NodeState::Down { lately_until, .. } if *lately_until <= millis(now) => continue,
+                NodeState::Down { recent_until, .. } if *recent_until <= millis(now) => continue,
                 NodeState::Down { .. } | NodeState::Silent { .. } => true,
                 NodeState::Live { heartbeat, .. } => heartbeat.is_overdue(now),
                 NodeState::Unknown { .. } | NodeState::Registering { .. } => false,
             };
-            census.nodes += 1;
-            census.returned += usize::from(millis(now) < watched.returned_until);
-            census.silent += usize::from(silent);
+            counts.nodes += 1;
+            counts.returned += usize::from(millis(now) < watched.reconnected_until);
+            counts.silent += usize::from(silent);
         }
-        census
+        counts
     }
 
     fn set(&mut self, node: NodeId, state: NodeState) {
@@ -373,10 +374,10 @@ impl Liveness {
             Some(deadline) => self.queue.push(Reverse((deadline, self.queued, node))),
             None => self.silent.push_back((node, self.queued, false)),
         }
-        let (runs_tasks, returned_until) =
-            self.nodes.get(&node).map_or((true, 0), |was| (was.runs_tasks, was.returned_until));
+        let (runs_tasks, reconnected_until) =
+            self.nodes.get(&node).map_or((true, 0), |was| (was.runs_tasks, was.reconnected_until));
         self.nodes
-            .insert(node, Watched { state, queued_as: self.queued, runs_tasks, returned_until });
+            .insert(node, Watched { state, queued_as: self.queued, runs_tasks, reconnected_until });
         // Registering again and again leaves stale entries of far deadlines behind: never more than nodes.
         if self.queue.len() > 2 * self.nodes.len() + 64 {
             let nodes = &self.nodes;

@@ -1,4 +1,4 @@
-//! Acts on the nodes that stayed silent.
+//! Handles nodes whose heartbeats timed out.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -13,23 +13,23 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
 use super::{
     leadership::Leadership,
-    listening_time::{Lateness, Since},
+    listening_time::{StallDetector, SweepTiming},
     liveness::Expired,
     node_state::{HEARTBEAT_FAILURE, HEARTBEAT_FAILURE_UNKNOWN, NodeChange, orphaned},
     sessions::End,
     timing::{
-        FORMER_SESSION_PERIODS, QUORUM_WAIT_MAX, SWEEP_INTERVAL, return_time,
-        unknown_recorded_after,
+        FORMER_SESSION_PERIODS, QUORUM_TIMEOUT, SWEEP_INTERVAL, reconnect_timeout,
+        unknown_record_delay,
     },
 };
 
 /// Handles expired nodes.
 ///
-/// This manager judges itself first. Whoever is late, or has no quorum, cannot tell whether a node is silent.
+/// Time in which the leader stalled does not count, and no node expires while the leader has no quorum.
 pub(super) async fn sweep(leadership: &Leadership) {
     let mut ticks = interval(SWEEP_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut lateness = Lateness::default();
+    let mut stalls = StallDetector::default();
     let mut last = (Instant::now(), leadership.clock.now());
     loop {
         leadership.metrics.held_nodes.set(leadership.liveness.lock().held() as i64);
@@ -37,16 +37,16 @@ pub(super) async fn sweep(leadership: &Leadership) {
         let now = (Instant::now(), leadership.clock.now());
         let (steady, wall) = (now.0 - last.0, now.1.duration_since(last.1).unwrap_or_default());
         last = now;
-        match lateness.sweep(&leadership.listening_time, steady, wall) {
-            Since::Heard => {}
-            Since::Late => continue,
-            Since::LostSessions => {
+        match stalls.sweep(&leadership.listening_time, steady, wall) {
+            SweepTiming::OnTime => {}
+            SweepTiming::Stalled => continue,
+            SweepTiming::LostSessions => {
                 tracing::warn!(
-                    late = ?steady.max(wall),
-                    "this manager was late; it waits for its nodes before it judges them"
+                    stall = ?steady.max(wall),
+                    "the leader stalled; extending the heartbeat deadlines of all nodes"
                 );
-                let until = leadership.listened() + return_time(leadership.sessions.len());
-                leadership.liveness.lock().excuse(until);
+                let until = leadership.listened() + reconnect_timeout(leadership.sessions.len());
+                leadership.liveness.lock().extend_deadlines(until);
                 continue;
             }
         }
@@ -54,7 +54,7 @@ pub(super) async fn sweep(leadership: &Leadership) {
         if !leadership.liveness.lock().is_due(leadership.listened()) {
             continue;
         }
-        match timeout(QUORUM_WAIT_MAX, leadership.group.read_barrier()).await {
+        match timeout(QUORUM_TIMEOUT, leadership.group.read_barrier()).await {
             Ok(Ok(())) => {}
             _ => continue,
         }
@@ -77,7 +77,7 @@ pub(super) async fn sweep(leadership: &Leadership) {
 /// Records which nodes have not registered with the new leader, after a delay.
 pub(super) async fn record_unknown(leadership: &Leadership) {
     let nodes = leadership.store.view().count::<skep_proto::swarmkit::Node>();
-    sleep(unknown_recorded_after(nodes)).await;
+    sleep(unknown_record_delay(nodes)).await;
     // Most of them are waiting for their turn, and would be written twice.
     while let Some(end) = leadership.storm_end() {
         sleep(end.saturating_sub(leadership.now())).await;
@@ -104,7 +104,7 @@ pub(super) async fn end_unconfirmed(leadership: &Leadership) {
         });
         for session in &unconfirmed {
             if session.heartbeat.is_overdue(leadership.listened()) {
-                leadership.give_up_resumed(session);
+                leadership.drop_resumed(session);
                 leadership.write_later(session.node, NodeChange::Unknown).await;
             }
         }

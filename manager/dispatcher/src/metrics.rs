@@ -22,9 +22,9 @@ pub struct DispatcherMetrics {
     pub(super) assignment_changes: Counter,
     /// States of tasks that nodes reported.
     pub(super) statuses: Counter,
-    /// Of these, written: several of one task are one write.
+    /// Reported states that were written. Several states of one task may share a write.
     pub(super) statuses_written: Counter,
-    /// Sessions of earlier leaders that went on with this manager.
+    /// Sessions of earlier leaders that this manager resumed.
     pub(super) resumed_sessions: Counter,
     /// Silent nodes that are not declared down, because too many fell silent together.
     pub(super) held_nodes: Gauge,
@@ -53,7 +53,7 @@ impl DispatcherMetrics {
         }
     }
 
-    /// Has them served, under the names that stand in `docs/metrics.md`.
+    /// Registers the metrics, under the names in `docs/metrics.md`.
     pub fn register(&self, registry: &mut Registry) {
         registry.register(
             "swarm_dispatcher_scheduling_delay_seconds",

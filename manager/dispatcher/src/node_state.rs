@@ -46,7 +46,7 @@ pub fn changed(node: &Node, change: &NodeChange) -> Option<Node> {
             let addr = if addr.is_empty() { old.addr.clone() } else { addr.clone() };
             NodeStatus { state: State::Ready.into(), message: String::new(), addr }
         }
-        // Down is sharper than not known.
+        // Down takes precedence over unknown.
         NodeChange::Unknown if old.state() == State::Down => return None,
         NodeChange::Unknown => with_state(&old, State::Unknown, LEADER_CHANGED),
         NodeChange::Held(_) if old.state() == State::Down => return None,
@@ -82,7 +82,7 @@ mod tests {
     use skep_proto::swarmkit::TaskStatus;
 
     use super::*;
-    use crate::brake::Census;
+    use crate::brake::NodeCounts;
 
     fn node(state: State, message: &str, addr: &str) -> Node {
         let status = NodeStatus { state: state.into(), message: message.into(), addr: addr.into() };
@@ -131,7 +131,7 @@ mod tests {
             (node(Down, HEARTBEAT_FAILURE, "a"), NodeChange::Unknown, "-"),
             (
                 node(Ready, "", "a"),
-                NodeChange::Held(Hold::All(Census { nodes: 9, silent: 9, returned: 0 })),
+                NodeChange::Held(Hold::All(NodeCounts { nodes: 9, silent: 9, returned: 0 })),
                 "UNKNOWN heartbeat failure: all 9 nodes fell silent together, so their tasks stay @a old",
             ),
             (
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn tasks_that_may_be_running_are_given_up_and_others_are_not() {
+    fn only_tasks_that_may_be_running_are_orphaned() {
         use TaskState::*;
         for (state, expected) in [
             (New, false),

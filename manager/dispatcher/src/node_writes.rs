@@ -17,10 +17,10 @@ use super::{
     timing::NODE_WRITES_BATCH_MAX,
 };
 
-/// Pause before a refused write is retried, until the store accepts proposals again or leadership ends.
+/// Delay before a refused write is retried, until the store accepts proposals again or leadership ends.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// How long a crowd is waited for: little beside a round trip and an fsync, and long enough for hundreds to arrive.
+/// How long a burst of writes is gathered: short compared with a round trip and an fsync, and enough for hundreds to arrive.
 const GATHER_DELAY: Duration = Duration::from_millis(10);
 
 /// A change of a node to write.
@@ -65,7 +65,7 @@ pub(super) async fn run(leadership: &Leadership, mut queue: mpsc::Receiver<NodeW
                 return;
             }
             if taken.len() > 1 {
-                // Several at once are the head of a crowd.
+                // Several at once are the start of a burst.
                 sleep(GATHER_DELAY).await;
                 while taken.len() < NODE_WRITES_BATCH_MAX
                     && let Ok(write) = queue.try_recv()
@@ -76,13 +76,13 @@ pub(super) async fn run(leadership: &Leadership, mut queue: mpsc::Receiver<NodeW
         } else {
             sleep(RETRY_DELAY).await;
         }
-        taken.retain(|write| still_true(leadership, write));
+        taken.retain(|write| is_still_needed(leadership, write));
         taken = write(leadership, std::mem::take(&mut taken)).await;
     }
 }
 
 /// Whether the write is still needed: a lost node may be back.
-fn still_true(leadership: &Leadership, write: &NodeWrite) -> bool {
+fn is_still_needed(leadership: &Leadership, write: &NodeWrite) -> bool {
     match write.change {
         Some(NodeChange::Down(_)) => leadership.liveness.lock().is_down(&write.node),
         Some(NodeChange::Held(_)) => leadership.liveness.lock().is_silent(&write.node),
@@ -113,7 +113,7 @@ async fn write(leadership: &Leadership, writes: Vec<NodeWrite>) -> Vec<NodeWrite
         };
         match write.done {
             Some(done) => {
-                // A caller that went away does not care.
+                // The caller may have cancelled its call.
                 let _ = done.send(result);
             }
             None if matches!(result, Err(WriteError::Store(_))) => again.push(write),

@@ -19,12 +19,12 @@ use super::timing::time_for;
 /// again for the status report that follows, so a burst takes at most a third of a core.
 const MESSAGES_PER_SECOND: u32 = 4_000;
 /// Messages that may be sent at once after a pause.
-const MESSAGES_AT_ONCE: u32 = 200;
-/// Minimum time between two messages to one node: little beside a round trip and an fsync, and enough to find the tasks
+const BURST_MESSAGES: u32 = 200;
+/// Minimum time between two messages to one node: short compared with a round trip and an fsync, and enough to find the tasks
 /// of one decision of the scheduler together.
 const MESSAGE_INTERVAL_MIN: Duration = Duration::from_millis(5);
 
-/// The rate over all sessions. Times are on one time line.
+/// The rate over all sessions. All times are of the same clock.
 #[derive(Debug, Default)]
 pub(super) struct MessageRate {
     waiting: WaitingQueues,
@@ -75,14 +75,13 @@ impl WaitingQueues {
 /// Spreads messages over time.
 #[derive(Debug, Default)]
 struct Slots {
-    /// When the messages so far would all be sent, without [`MESSAGES_AT_ONCE`].
+    /// When the messages so far would all be sent, without [`BURST_MESSAGES`].
     end: Duration,
 }
 
 impl Slots {
     fn next(&mut self, now: Duration) -> Duration {
-        let slot =
-            self.end.saturating_sub(time_for(MESSAGES_AT_ONCE as usize, MESSAGES_PER_SECOND));
+        let slot = self.end.saturating_sub(time_for(BURST_MESSAGES as usize, MESSAGES_PER_SECOND));
         self.end = self.end.max(now) + time_for(1, MESSAGES_PER_SECOND);
         slot.max(now)
     }

@@ -12,7 +12,7 @@ use super::{
     leadership::Leadership,
     session_message::ClusterInfo,
     sessions::{End, Session, Signal},
-    timing::KEYS_WAIT_MAX,
+    timing::KEYS_TIMEOUT,
 };
 
 /// A response stream.
@@ -59,7 +59,7 @@ impl SessionStream {
         if self.sent.is_none() {
             // A new cluster has no network keys for a moment, and engines fail without them.
             let keys = self.cluster_info.wait_for(|cluster_info| !cluster_info.keys.is_empty());
-            let _ = timeout(KEYS_WAIT_MAX, keys).await;
+            let _ = timeout(KEYS_TIMEOUT, keys).await;
         }
         loop {
             let end = self.signal.borrow_and_update().end;

@@ -105,7 +105,7 @@ impl Session {
         queue
     }
 
-    /// Nothing more is put down for this stream.
+    /// Stops queueing changes for this stream.
     pub fn close_queue(&self, queue: &Arc<AssignmentQueue>) {
         let mut held = self.queue.lock();
         if held.as_ref().is_some_and(|held| Arc::ptr_eq(held, queue)) {
@@ -184,7 +184,7 @@ impl Sessions {
         }
     }
 
-    /// A task of the node was touched.
+    /// Queues a change of one of the node's tasks.
     pub fn task_changed(&self, node: &NodeId, task: TaskId, task_change: TaskChange) {
         if let Some(session) = self.by_node.get(node) {
             session.touch(|queue| queue.task(task, task_change));
@@ -206,7 +206,7 @@ impl Sessions {
         }
     }
 
-    /// Calls `each` with every session. It must be quick, and leave the sessions alone.
+    /// Calls `each` with every session. It must be quick, and must not add or remove sessions.
     pub fn for_each(&self, mut each: impl FnMut(&Arc<Session>)) {
         self.by_node.iter().for_each(|session| each(&session));
     }

@@ -18,7 +18,7 @@ pub const STATUS_TEXT_BYTES_MAX: usize = 8 << 10;
 pub struct Reports {
     /// Tasks in a transient state: another report will follow soon.
     transient: HashMap<TaskId, TaskStatus>,
-    /// Tasks that run or have ended, and those that more was waited for long enough.
+    /// Tasks that run or have ended, and transient states whose delay has passed.
     ready: HashMap<TaskId, TaskStatus>,
     unpublished: HashSet<(VolumeId, NodeId)>,
 }
@@ -68,7 +68,7 @@ impl Reports {
         self.transient.len() + self.ready.len() + self.unpublished.len()
     }
 
-    /// No task is on its way.
+    /// Whether no task is in a transient state.
     pub fn is_transient_empty(&self) -> bool {
         self.transient.is_empty()
     }
@@ -78,7 +78,7 @@ impl Reports {
         self.ready.is_empty() && self.unpublished.is_empty()
     }
 
-    /// Waits no longer for tasks that are on their way.
+    /// Makes the transient states ready to be written.
     pub fn flush_transient(&mut self) {
         self.ready.extend(self.transient.drain());
     }
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn tasks_on_their_way_are_waited_for_until_they_are_passed_on() {
+    fn transient_states_are_held_until_they_are_flushed() {
         let mut reports = Reports::default();
         for n in 0..3 {
             reports.task(format!("p{n}").parse().unwrap(), status(TaskState::Preparing, ""));
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_is_let_go_by_the_node_that_held_it() {
+    fn a_node_releases_its_volume() {
         let on = |node: &str, state: State| VolumePublishStatus {
             node_id: node.into(),
             state: state.into(),

@@ -7,30 +7,32 @@ use std::time::Duration;
 
 use super::timing::time_for;
 
-/// Registrations a second that are no storm, however long they go on.
-const CALM_PER_SECOND: u32 = 100;
-/// So many more begin a storm.
+/// The sustained rate of registrations that does not count as a storm.
+const NORMAL_PER_SECOND: u32 = 100;
+/// This many registrations above that rate begin a storm.
 const EXCESS_MAX: usize = 500;
 /// A storm ends at most this long after its last registration.
-const AFTERMATH: Duration = Duration::from_millis(500);
+const COOLDOWN: Duration = Duration::from_millis(500);
 
 /// A leaky bucket of registrations.
 #[derive(Debug, Default)]
 pub(super) struct Storm {
-    /// When the registrations so far would all be done at the calm rate.
+    /// When the registrations so far would all be done at the normal rate.
     drained_at: Duration,
 }
 
 impl Storm {
     /// Counts a registration.
     pub fn count(&mut self, now: Duration) {
-        let full = now + time_for(EXCESS_MAX, CALM_PER_SECOND) + AFTERMATH;
-        self.drained_at = full.min(self.drained_at.max(now) + time_for(1, CALM_PER_SECOND));
+        let full = now + time_for(EXCESS_MAX, NORMAL_PER_SECOND) + COOLDOWN;
+        self.drained_at = full.min(self.drained_at.max(now) + time_for(1, NORMAL_PER_SECOND));
     }
 
     /// When the storm ends unless more nodes register; `None` if there is none.
     pub fn end(&self, now: Duration) -> Option<Duration> {
-        self.drained_at.checked_sub(time_for(EXCESS_MAX, CALM_PER_SECOND)).filter(|end| *end > now)
+        self.drained_at
+            .checked_sub(time_for(EXCESS_MAX, NORMAL_PER_SECOND))
+            .filter(|end| *end > now)
     }
 }
 
@@ -50,7 +52,7 @@ mod tests {
     fn a_storm_is_many_registrations_in_a_short_time() {
         assert_eq!(rest(500, 1_000_000), None);
         assert_eq!(rest(100_000, 100), None);
-        assert_eq!(rest(1_000, 1_000), Some(AFTERMATH));
-        assert_eq!(rest(100_000, 200), Some(AFTERMATH));
+        assert_eq!(rest(1_000, 1_000), Some(COOLDOWN));
+        assert_eq!(rest(100_000, 200), Some(COOLDOWN));
     }
 }

@@ -19,33 +19,33 @@ pub const HEARTBEATS_PER_SECOND_MAX: u32 = 500;
 pub const HEARTBEAT_SLOT: Duration = Duration::from_millis(250);
 /// The same for long periods, when there are so many nodes that none of them is in the processor's cache.
 pub const LONG_HEARTBEAT_SLOT: Duration = Duration::from_secs(1);
-/// A heartbeat that is later than this (or than half a period) is missing.
-pub const HEARTBEAT_LATE: Duration = Duration::from_secs(2);
+/// A heartbeat that is delayed by more than this, or by half a period, is missing.
+pub const HEARTBEAT_TOLERANCE: Duration = Duration::from_secs(2);
 /// How long a node that was declared down counts as part of one mass failure.
-pub const LOST_LATELY: Duration = Duration::from_secs(10 * 60);
+pub const RECENT_LOSS_WINDOW: Duration = Duration::from_secs(10 * 60);
 /// How long nodes wait for an answer (SwarmKit's agents 5 s). Then they give up their session, and register again.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(4);
-/// Within this time a few nodes that lost their sessions are back: a timeout and their longest backoff.
-pub const RETURN_TIME: Duration = Duration::from_secs(15);
+/// How long a few nodes need to reconnect after losing their sessions: a call's timeout and their longest backoff.
+pub const RECONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Registrations that two cores handle in a second, at the least.
 pub const REGISTRATIONS_PER_SECOND: u32 = 1_000;
 /// How long a session's first assignments wait for the end of a reconnect storm.
-pub const STORM_WAIT_MAX: Duration = Duration::from_secs(20);
-/// For so many heartbeat periods a new leader resumes the sessions of the last one, and answers calls in them. A node that
+pub const STORM_WAIT_TIMEOUT: Duration = Duration::from_secs(20);
+/// For this many heartbeat periods a new leader resumes the sessions of the last one, and answers calls in them. A node that
 /// is refused one period later still has half of its grace.
 pub const FORMER_SESSION_PERIODS: u32 = 2;
-/// A leader whose quorum answers later than this judges no node.
-pub const QUORUM_WAIT_MAX: Duration = Duration::from_secs(1);
+/// Timeout of the quorum check before a sweep. Without a quorum no node expires.
+pub const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a new leader waits before it records that a node's state is not known. Most nodes are back by then, and
-/// each of those costs no write. The grace runs from the start all the same. More nodes take longer.
-pub const UNKNOWN_RECORDED_AFTER: Duration = Duration::from_secs(2);
+/// each of those costs no write. The grace period still starts with the leadership. More nodes take longer.
+pub const UNKNOWN_RECORD_DELAY: Duration = Duration::from_secs(2);
 /// A node may register this often …
 pub const REGISTRATIONS_MAX: u32 = 3;
 /// … within this time.
 pub const REGISTRATION_WINDOW: Duration = Duration::from_secs(8);
 /// How long a node is down before its tasks are orphaned.
 pub const ORPHANED_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
-/// How often expired nodes are looked for: far below the shortest sensible grace, and nothing on an idle machine.
+/// How often expired nodes are looked for: far below the shortest sensible grace, and cheap on an idle machine.
 pub const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 /// How long reports of transient states are delayed, to combine several into one write (SwarmKit delays all reports
 /// as long).
@@ -58,18 +58,18 @@ pub const REPORT_WRITE_MAX: usize = skep_store::BATCH_CHANGES_MAX;
 /// Concurrent writes of reports. With a round trip of 10 ms enough for 300,000 reports a second. Also bounds what is
 /// rewritten after a refusal.
 pub const REPORT_WRITES_IN_FLIGHT_MAX: usize = 16;
-/// Pause before refused reports are retried, until the store accepts proposals again or leadership ends.
+/// Delay before refused reports are retried, until the store accepts proposals again or leadership ends.
 pub const REPORT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long a registration waits for a new leader to start serving. Engines give up after 5 s.
-pub const LEADER_START_WAIT_MAX: Duration = Duration::from_secs(2);
+pub const LEADER_START_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a new engine on a manager's machine waits for its session. With the first message it tries once to bind
 /// the gossip port, which the manager must release first.
-pub const GOSSIP_PORT_RELEASE_TIME: Duration = Duration::from_millis(500);
+pub const GOSSIP_PORT_RELEASE_DELAY: Duration = Duration::from_millis(500);
 /// How long a node gets to configure a new load balancer: several times what an engine on a busy machine needs.
 /// (SwarmKit's batching happens to give it 100 ms.)
-pub const LOAD_BALANCER_SETTLE_TIME: Duration = Duration::from_millis(250);
+pub const LOAD_BALANCER_SETTLE_DELAY: Duration = Duration::from_millis(250);
 /// Maximum delay of a single container while it waits for a load balancer. `docker run` waits for 20 s.
-pub const LOAD_BALANCER_WAIT_MAX: Duration = Duration::from_secs(2);
+pub const LOAD_BALANCER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval for checking deferred tasks.
 pub const DEFERRED_RECHECK_INTERVAL: Duration = Duration::from_millis(25);
 /// Queued writes of node states; senders wait when the queue is full. More than the nodes of one leader, so that all
@@ -78,7 +78,7 @@ pub const NODE_WRITES_QUEUED_MAX: usize = 16_384;
 /// Writes per batch: a few log entries, so that the first does not wait for the last.
 pub const NODE_WRITES_BATCH_MAX: usize = 1_000;
 /// How long a session's first message waits for the network keys of a new cluster. Agents give up after 5 s.
-pub const KEYS_WAIT_MAX: Duration = Duration::from_secs(2);
+pub const KEYS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The weight of each manager in session messages (SwarmKit's).
 pub const MANAGER_WEIGHT: i64 = 10;
 
@@ -104,20 +104,20 @@ pub fn period_for(configured: Duration, nodes: usize) -> Duration {
 
 /// How long after a heartbeat the next one is missing.
 pub fn overdue_after(period: Duration) -> Duration {
-    period + HEARTBEAT_LATE.min(period / 2)
+    period + HEARTBEAT_TOLERANCE.min(period / 2)
 }
 
-/// Within this time nodes that lost their sessions are back.
-pub fn return_time(nodes: usize) -> Duration {
-    RETURN_TIME + time_for(nodes, REGISTRATIONS_PER_SECOND)
+/// How long this many nodes need to reconnect after losing their sessions.
+pub fn reconnect_timeout(nodes: usize) -> Duration {
+    RECONNECT_TIMEOUT + time_for(nodes, REGISTRATIONS_PER_SECOND)
 }
 
 /// When a new leader records which nodes have not registered.
-pub fn unknown_recorded_after(nodes: usize) -> Duration {
-    UNKNOWN_RECORDED_AFTER + time_for(nodes, REGISTRATIONS_PER_SECOND)
+pub fn unknown_record_delay(nodes: usize) -> Duration {
+    UNKNOWN_RECORD_DELAY + time_for(nodes, REGISTRATIONS_PER_SECOND)
 }
 
-/// How long so many nodes take at this rate.
+/// How long this many nodes take at this rate.
 pub fn time_for(nodes: usize, per_second: u32) -> Duration {
     Duration::from_secs(1).saturating_mul(u32::try_from(nodes).unwrap_or(u32::MAX)) / per_second
 }
@@ -133,7 +133,7 @@ pub fn configured_period(cluster: Option<&skep_proto::swarmkit::Cluster>) -> Dur
         .unwrap_or(DEFAULT_HEARTBEAT_PERIOD)
 }
 
-/// How often one node has registered lately.
+/// Counts the recent registrations of one node.
 #[derive(Clone, Copy, Debug)]
 pub struct Registrations {
     since: Duration,
@@ -141,7 +141,7 @@ pub struct Registrations {
 }
 
 impl Registrations {
-    /// Counts the first registration, at `now` on the dispatcher's own time line.
+    /// Counts the first registration, at `now` by the leadership's clock.
     pub fn first(now: Duration) -> Registrations {
         Registrations { since: now, count: 1 }
     }

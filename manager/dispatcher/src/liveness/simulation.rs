@@ -10,7 +10,7 @@ use skep_objects::cluster::DEFAULT_HEARTBEAT_PERIOD;
 
 use super::*;
 use crate::{
-    listening_time::{Lateness, ListeningTime, Since},
+    listening_time::{ListeningTime, Since, StallDetector},
     timing::{
         GRACE_PERIODS, HEARTBEAT_JITTER, SWEEP_INTERVAL, UNKNOWN_GRACE_PERIODS, jittered,
         overdue_after, period_for,
@@ -45,8 +45,8 @@ struct World {
     rng: StdRng,
     now: Duration,
     listening_time: ListeningTime,
-    lateness: Lateness,
-    lives: Liveness,
+    stalls: StallDetector,
+    liveness: Liveness,
     agents: Vec<Agent>,
     indexes: HashMap<NodeId, usize>,
     calls: BinaryHeap<Reverse<(Duration, usize, Call)>>,
@@ -60,8 +60,8 @@ impl World {
             rng: StdRng::seed_from_u64(seed),
             now: Duration::ZERO,
             listening_time: ListeningTime::default(),
-            lateness: Lateness::default(),
-            lives: Liveness::default(),
+            stalls: StallDetector::default(),
+            liveness: Liveness::default(),
             agents: Vec::new(),
             indexes: HashMap::new(),
             calls: BinaryHeap::new(),
@@ -72,7 +72,7 @@ impl World {
             let heartbeat = HeartbeatDeadline::until(MINUTE, MINUTE);
             world.agents.push(Agent { node, heartbeat, silent: false });
             world.indexes.insert(node, index);
-            world.lives.unknown(node, MINUTE);
+            world.liveness.unknown(node, MINUTE);
             world.call_within(index, Call::Register, AGENT_BACKOFF_MAX);
         }
         world
@@ -103,8 +103,8 @@ impl World {
             let period = jittered(configured, HEARTBEAT_JITTER, &mut self.rng);
             heartbeat.extend(heard + overdue_after(period), heard + GRACE_PERIODS * period);
             if call == Call::Register {
-                self.lives.registering(node, heard, UNKNOWN_GRACE_PERIODS * configured);
-                self.lives.live(node, SessionId::random(&mut self.rng), heartbeat);
+                self.liveness.registering(node, heard, UNKNOWN_GRACE_PERIODS * configured);
+                self.liveness.live(node, SessionId::random(&mut self.rng), heartbeat);
             }
             self.calls.push(Reverse((self.now + period, index, Call::Heartbeat)));
         }
@@ -114,11 +114,13 @@ impl World {
     fn round(&mut self, gap: Duration) {
         self.now += gap;
         // The sweep may run before the calls that waited are read.
-        match self.lateness.sweep(&self.listening_time, gap, gap) {
-            Since::Heard => self.sweep(),
-            Since::Late => {}
-            Since::LostSessions => {
-                self.lives.excuse(self.listening_time.now() + return_time(self.agents.len()));
+        match self.stalls.sweep(&self.listening_time, gap, gap) {
+            SweepTiming::OnTime => self.sweep(),
+            SweepTiming::Stalled => {}
+            SweepTiming::LostSessions => {
+                self.liveness.extend_deadlines(
+                    self.listening_time.now() + reconnect_timeout(self.agents.len()),
+                );
             }
         }
         self.answer();
@@ -126,10 +128,10 @@ impl World {
 
     fn sweep(&mut self) {
         let heard = self.listening_time.now();
-        if !self.lives.is_due(heard) {
+        if !self.liveness.is_due(heard) {
             return;
         }
-        for expired in self.lives.sweep(heard, &LostNodeLimits::default()) {
+        for expired in self.liveness.sweep(heard, &LostNodeLimits::default()) {
             if let Expired::Down { node, .. } = expired {
                 let agent = &self.agents[self.indexes[&node]];
                 assert!(agent.silent, "a healthy node was declared down at {:?}", self.now);
@@ -193,7 +195,7 @@ fn a_mass_failure_moves_tasks_no_faster_than_the_brake_allows() {
         world.set_silent(cut, false);
         world.run(5 * MINUTE);
         assert_eq!(world.lost.len(), lost, "{percent} %: after the end of the failure");
-        assert_eq!(world.lives.held(), 0, "{percent} %");
+        assert_eq!(world.liveness.held(), 0, "{percent} %");
     }
 }
 
@@ -202,7 +204,7 @@ fn minutes(time: Duration) -> usize {
 }
 
 #[test]
-fn a_leader_that_stalls_takes_no_healthy_node_for_dead() {
+fn a_leader_that_stalls_declares_no_healthy_node_down() {
     let stalls: [RangeInclusive<u64>; 4] =
         [300..=1_000, 1_000..=5_000, 5_000..=30_000, 60_000..=600_000];
     for (seed, stall_ms) in (0..).zip(stalls) {
@@ -231,7 +233,7 @@ fn nodes_that_wait_for_overloaded_managers_are_not_lost() {
         world.call_within(index, Call::Register, 3 * MINUTE);
     }
     world.run(10 * MINUTE);
-    assert_eq!((world.lost.len(), world.lives.held()), (0, 0));
+    assert_eq!((world.lost.len(), world.liveness.held()), (0, 0));
 }
 
 #[test]

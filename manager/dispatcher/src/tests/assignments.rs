@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use super::{
-    super::timing::{LOAD_BALANCER_SETTLE_TIME, LOAD_BALANCER_WAIT_MAX},
+    super::timing::{LOAD_BALANCER_SETTLE_DELAY, LOAD_BALANCER_TIMEOUT},
     Running, from, seconds, task,
 };
 
@@ -109,7 +109,7 @@ async fn a_burst_costs_each_node_one_message() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_agent_of_old_gets_its_tasks_whole_each_time() {
+async fn an_old_agent_gets_all_its_tasks_each_time() {
     let running = Running::with(&[("w", State::Unknown)]).await;
     let session_id = running.session("w").await.unwrap().next().await.unwrap().session_id;
     let request = TasksRequest { session_id };
@@ -127,7 +127,7 @@ async fn an_agent_of_old_gets_its_tasks_whole_each_time() {
     assert_eq!(names, ["a", "c"]);
 }
 
-/// Prints what it costs to put a change of a task down for its node, with few sessions and with many.
+/// Prints what it costs to queue a change of a task for its node, with few sessions and with many.
 #[tokio::test]
 #[ignore = "measures: cargo test --release -p skep-dispatcher -- --ignored --nocapture cost_of_a_change"]
 async fn cost_of_a_change_of_a_task() {
@@ -213,7 +213,7 @@ async fn a_single_container_waits_until_its_node_knows_its_load_balancer() {
     }
     let start = Instant::now();
     assert_eq!(ids(stream.next().await.unwrap().unwrap()), ["of-service"]);
-    assert!(start.elapsed() < LOAD_BALANCER_SETTLE_TIME);
+    assert!(start.elapsed() < LOAD_BALANCER_SETTLE_DELAY);
 
     // It is there a while after the node was told of its load balancer.
     running.change("w", |node| node.attachments = vec![in_network(&network)]).await;
@@ -221,8 +221,8 @@ async fn a_single_container_waits_until_its_node_knows_its_load_balancer() {
     let told = Instant::now();
     assert_eq!(ids(stream.next().await.unwrap().unwrap()), ["single"]);
     assert!(
-        told.elapsed() >= LOAD_BALANCER_SETTLE_TIME
-            && told.elapsed() < 2 * LOAD_BALANCER_SETTLE_TIME
+        told.elapsed() >= LOAD_BALANCER_SETTLE_DELAY
+            && told.elapsed() < 2 * LOAD_BALANCER_SETTLE_DELAY
     );
 
     // The node knows now, also when something else changes.
@@ -231,21 +231,21 @@ async fn a_single_container_waits_until_its_node_knows_its_load_balancer() {
     let start = Instant::now();
     running.store.update(|tx| tx.create(single_container("second", &network))).await.unwrap();
     assert_eq!(ids(stream.next().await.unwrap().unwrap()), ["second"]);
-    assert!(start.elapsed() < LOAD_BALANCER_SETTLE_TIME);
+    assert!(start.elapsed() < LOAD_BALANCER_SETTLE_DELAY);
 
-    // One that is gone before the node heard of it is never spoken of.
+    // One that is gone before the node heard of it is never sent.
     let elsewhere = Network { id: "elsewhere".into(), ..network.clone() };
     let gone = single_container("gone", &elsewhere);
     running.store.update(|tx| tx.create(gone)).await.unwrap();
-    sleep(LOAD_BALANCER_SETTLE_TIME).await;
+    sleep(LOAD_BALANCER_SETTLE_DELAY).await;
     running.store.update(|tx| tx.remove::<Task>(&"gone".parse().unwrap())).await.unwrap();
 
-    // Where the node gets none, nobody waits for ever.
+    // If the node gets none, the wait times out.
     let full = Network { id: "full".into(), ..network.clone() };
     let start = Instant::now();
     running.store.update(|tx| tx.create(single_container("hopeless", &full))).await.unwrap();
     assert_eq!(ids(stream.next().await.unwrap().unwrap()), ["hopeless"]);
     assert!(
-        start.elapsed() >= LOAD_BALANCER_WAIT_MAX && start.elapsed() < 2 * LOAD_BALANCER_WAIT_MAX
+        start.elapsed() >= LOAD_BALANCER_TIMEOUT && start.elapsed() < 2 * LOAD_BALANCER_TIMEOUT
     );
 }

@@ -31,7 +31,7 @@ async fn an_engine_that_refuses_connections_has_the_grace_of_a_small_swarm() {
         sleep(seconds(2)).await;
         let port = TcpListener::bind((ENGINE, GOSSIP_PORT)).await.unwrap();
         sleep(seconds(1)).await;
-        // An engine whose description has changed goes on with its session in another stream.
+        // An engine whose description has changed continues its session in another stream.
         let (_messages, on_disconnect) = engine_session(&running, &session).await;
         replaced.run(Disconnect::Caller);
         running.heartbeat("w", &session).await.unwrap();

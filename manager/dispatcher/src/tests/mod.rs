@@ -1,4 +1,4 @@
-//! The dispatcher whole, over a real store and in a time of its own: what nodes see, and what is recorded of them.
+//! The whole dispatcher, with a real store and virtual time: what nodes see, and what is recorded of them.
 
 mod assignments;
 mod lost_nodes;

@@ -14,7 +14,7 @@ use tonic::Code;
 use super::{Running, from, refusal, seconds, task, until};
 
 #[tokio::test(start_paused = true)]
-async fn reports_are_believed_of_a_nodes_own_tasks_only_and_never_lead_back() {
+async fn a_node_reports_only_its_own_tasks_and_states_never_regress() {
     let running = Running::with(&[("w", State::Unknown)]).await;
     let session_id = running.session("w").await.unwrap().next().await.unwrap().session_id;
     for t in [task("a", "w", TaskState::Ready), task("b", "other", TaskState::Ready)] {
@@ -47,7 +47,7 @@ async fn reports_are_believed_of_a_nodes_own_tasks_only_and_never_lead_back() {
 
 /// An engine that is newer than the managers would report the same again and again otherwise.
 #[tokio::test(start_paused = true)]
-async fn a_state_that_is_not_known_takes_nothing_else_along() {
+async fn an_unknown_state_does_not_invalidate_the_rest_of_a_report() {
     let running = Running::with(&[("w", State::Unknown)]).await;
     let session_id = running.session("w").await.unwrap().next().await.unwrap().session_id;
     for id in ["a", "b", "c"] {
@@ -100,7 +100,7 @@ async fn states_that_a_task_passes_through_become_one_write() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn tasks_of_a_node_that_is_down_for_a_day_are_given_up() {
+async fn tasks_of_a_node_that_is_down_for_a_day_are_orphaned() {
     let running = Running::with(&[("w", State::Down)]).await;
     running.store.update(|tx| tx.create(task("a", "w", TaskState::Running))).await.unwrap();
     let state = || {
@@ -115,7 +115,7 @@ async fn tasks_of_a_node_that_is_down_for_a_day_are_given_up() {
 
 /// The largest spec that is accepted is larger than a part of a batch.
 #[tokio::test(start_paused = true)]
-async fn what_is_heard_of_the_largest_tasks_and_nodes_is_recorded() {
+async fn reports_about_the_largest_tasks_and_nodes_are_stored() {
     let running = Running::with(&[("w", State::Unknown)]).await;
     let session_id = running.session("w").await.unwrap().next().await.unwrap().session_id;
     let mut large = task("a", "w", TaskState::Assigned);

@@ -13,7 +13,7 @@ async fn resume(running: &Running, node: &str) -> Result<Messages, Status> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_nodes_that_a_new_leader_waits_for_go_on_in_their_sessions() {
+async fn only_nodes_that_a_new_leader_waits_for_resume_their_sessions() {
     let nodes = [
         ("one", State::Unknown),
         ("moved", State::Ready),

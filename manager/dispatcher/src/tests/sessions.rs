@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use super::{Running, refusal, seconds, until};
-use crate::timing::GOSSIP_PORT_RELEASE_TIME;
+use crate::timing::GOSSIP_PORT_RELEASE_DELAY;
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_registers_is_ready_before_it_hears_anything() {
@@ -30,11 +30,11 @@ async fn an_engine_that_is_new_beside_a_manager_waits_until_its_port_is_free() {
     let running = Running::with(&[("w", State::Unknown)]).await;
     // The nodes of these tests all call from there.
     running.group.join(3, "192.0.2.7");
-    for waits in [GOSSIP_PORT_RELEASE_TIME, Duration::ZERO] {
+    for waits in [GOSSIP_PORT_RELEASE_DELAY, Duration::ZERO] {
         let began = Instant::now();
         running.session("w").await.unwrap().next().await.unwrap();
         let took = began.elapsed();
-        assert!(took >= waits && took < waits + GOSSIP_PORT_RELEASE_TIME / 2, "{took:?}");
+        assert!(took >= waits && took < waits + GOSSIP_PORT_RELEASE_DELAY / 2, "{took:?}");
     }
 }
 
@@ -131,7 +131,7 @@ async fn a_later_session_ends_the_earlier_one_and_a_known_one_is_resumed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_may_not_register_is_told_why() {
+async fn a_refused_registration_has_a_reason() {
     let running = Running::with(&[("w", State::Unknown)]).await;
     let not_found = (Code::Unknown, "node not found".to_owned());
     assert_eq!(refusal(running.session("stranger").await), not_found);
@@ -158,7 +158,7 @@ async fn a_removed_node_is_out_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dispatcher_that_stops_sends_its_nodes_away() {
+async fn a_dispatcher_that_stops_disconnects_its_nodes() {
     let running = Running::with(&[("w", State::Unknown)]).await;
     let mut messages = running.session("w").await.unwrap();
     let session = messages.next().await.unwrap().session_id;

@@ -4,7 +4,7 @@ use skep_proto::swarmkit::AssignmentsRequest;
 use tokio::time::Instant;
 
 use super::*;
-use crate::timing::{STORM_WAIT_MAX, return_time};
+use crate::timing::{STORM_WAIT_TIMEOUT, reconnect_timeout};
 
 const NODES: usize = 1_500;
 
@@ -24,7 +24,7 @@ async fn storm(running: &Running, time: Duration) {
 
 #[tokio::test(start_paused = true)]
 async fn the_first_assignments_wait_for_the_end_of_a_storm_but_not_for_ever() {
-    for (time, expected) in [(seconds(8), seconds(3)), (seconds(30), STORM_WAIT_MAX)] {
+    for (time, expected) in [(seconds(8), seconds(3)), (seconds(30), STORM_WAIT_TIMEOUT)] {
         let running = large_swarm().await;
         let waited = async {
             sleep(seconds(5)).await;
@@ -47,6 +47,6 @@ async fn a_node_is_not_lost_while_it_may_be_waiting_behind_others() {
     running.session("one").await.unwrap();
     storm(&running, seconds(40)).await;
     assert_eq!(running.stored("one").0, State::Ready);
-    sleep(return_time(NODES)).await;
+    sleep(reconnect_timeout(NODES)).await;
     assert_ne!(running.stored("one").0, State::Ready);
 }

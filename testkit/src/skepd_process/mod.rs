@@ -23,6 +23,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tonic::{Status, transport::Channel};
 
+pub use address::free_loopback;
 pub use cluster::SkepdCluster;
 pub use options::SkepdOptions;
 pub use resources::Limited;

@@ -10,7 +10,7 @@ use skep_objects::cluster::DEFAULT_HEARTBEAT_PERIOD;
 
 use super::*;
 use crate::{
-    listening_time::{ListeningTime, Since, StallDetector},
+    listening_time::{ListeningTime, StallDetector, SweepTiming},
     timing::{
         GRACE_PERIODS, HEARTBEAT_JITTER, SWEEP_INTERVAL, UNKNOWN_GRACE_PERIODS, jittered,
         overdue_after, period_for,

@@ -27,7 +27,7 @@ await inBrowser(async (page) => {
   create('during-sleep');
   skep('network', 'rm', 'before');
   await page.clock.fastForward(HOUR);
-  await banner.getByText('This is what was known 1 h ago').waitFor();
+  await banner.getByText('Last updated 1 h ago').waitFor();
   assert.equal(await row('before').count(), 1);
   await cause('thaw the dashboard');
   await row('during-sleep').waitFor();

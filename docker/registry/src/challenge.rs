@@ -1,21 +1,23 @@
-//! What a registry asks for, from the header WWW-Authenticate.
+//! The authentication challenges in the header `WWW-Authenticate`.
 
-/// How a registry wants to know who asks.
+/// An authentication scheme that a registry requires.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Challenge {
-    /// By name and password.
+    /// User name and password.
     Basic,
-    /// By a token of its token service.
+    /// A token from a token service.
     Bearer {
-        /// The address of the token service.
+        /// The URL of the token service.
         realm: String,
-        /// What the registry is called there.
+        /// The name of the registry in the token service.
         service: String,
+        /// The access that the token must grant; may be empty.
+        scope: String,
     },
 }
 
 impl Challenge {
-    /// The best of several: a token says less than a password.
+    /// Chooses a challenge. It prefers a token, which keeps the password from the registry.
     pub fn choose<'a>(headers: impl Iterator<Item = &'a str>) -> Option<Challenge> {
         let found: Vec<Challenge> = headers.filter_map(Challenge::parse).collect();
         let bearer = found.iter().position(|challenge| *challenge != Challenge::Basic);
@@ -30,15 +32,16 @@ impl Challenge {
         if !scheme.eq_ignore_ascii_case("bearer") {
             return None;
         }
-        let (mut realm, mut service) = (String::new(), String::new());
+        let (mut realm, mut service, mut scope) = <(String, String, String)>::default();
         for (name, value) in parameters(rest) {
             match name.to_ascii_lowercase().as_str() {
                 "realm" => realm = value,
                 "service" => service = value,
+                "scope" => scope = value,
                 _ => {}
             }
         }
-        (!realm.is_empty()).then_some(Challenge::Bearer { realm, service })
+        (!realm.is_empty()).then_some(Challenge::Bearer { realm, service, scope })
     }
 }
 
@@ -65,9 +68,9 @@ fn parameters(mut text: &str) -> Vec<(&str, String)> {
 fn unquote(text: &str) -> (String, &str) {
     let mut value = String::new();
     let mut characters = text.char_indices();
-    while let Some((place, character)) = characters.next() {
+    while let Some((index, character)) = characters.next() {
         match character {
-            '"' => return (value, &text[place + 1..]),
+            '"' => return (value, &text[index + 1..]),
             '\\' => value.extend(characters.next().map(|(_, escaped)| escaped)),
             other => value.push(other),
         }
@@ -81,21 +84,25 @@ mod tests {
 
     #[test]
     fn a_challenge_is_read_as_registries_write_it() {
-        let bearer = |realm: &str, service: &str| {
-            Some(Challenge::Bearer { realm: realm.into(), service: service.into() })
+        let bearer = |realm: &str, service: &str, scope: &str| {
+            Some(Challenge::Bearer {
+                realm: realm.into(),
+                service: service.into(),
+                scope: scope.into(),
+            })
         };
         for (headers, expected) in [
             (
                 &[
                     r#"Bearer realm="https://auth.example.com/token",service="r.example.com",scope="a,b""#,
                 ][..],
-                bearer("https://auth.example.com/token", "r.example.com"),
+                bearer("https://auth.example.com/token", "r.example.com", "a,b"),
             ),
-            (&[r#"bearer Service = r , REALM="https://a/\"x""#], bearer("https://a/\"x", "r")),
-            (&["Basic realm=x", r#"Bearer realm="https://a""#], bearer("https://a", "")),
+            (&[r#"bearer Service = r , REALM="https://a/\"x""#], bearer("https://a/\"x", "r", "")),
+            (&["Basic realm=x", r#"Bearer realm="https://a""#], bearer("https://a", "", "")),
             (&["Negotiate", "basic"], Some(Challenge::Basic)),
             (&["Bearer", "Digest realm=x"], None),
-            (&[r#"Bearer realm="https://a"#], bearer("https://a", "")),
+            (&[r#"Bearer realm="https://a"#], bearer("https://a", "", "")),
             (&[], None),
         ] {
             assert_eq!(Challenge::choose(headers.iter().copied()), expected, "{headers:?}");

@@ -1,146 +1,158 @@
-//! HTTP requests to a registry and to those that it leads to.
+//! HTTP requests to one registry or mirror, and to the token services and redirect targets that it names.
 
-use std::pin::pin;
+use std::{error::Error, net::IpAddr, sync::Arc};
 
 use bytes::Bytes;
-use http::{
-    Request, Response, StatusCode, Uri,
-    header::{AUTHORIZATION, HOST, HeaderValue, LOCATION, USER_AGENT},
-    uri::{PathAndQuery, Scheme},
-};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::client::conn::http1;
-use tokio_rustls::TlsConnector;
+use http::{HeaderMap, Request, StatusCode};
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use reqwest::{Url, redirect};
 
-use super::{
-    RegistryError,
-    connect::{connect, is_this_machine, tls},
-};
+use crate::{RegistryError, dns, manifest, settings::Settings};
 
-/// The largest manifest or configuration; registries have the same limit.
+/// The largest manifest or image configuration. Registries have the same limit.
 const BODY_BYTES_MAX: usize = 4 << 20;
-/// Redirections of one request.
-const REDIRECTIONS_MAX: usize = 5;
+/// Maximum number of redirects of one request.
+const REDIRECTS_MAX: usize = 5;
+const UNSAFE_URL: &str = "the registry refers to a URL that is not safe to follow";
 
-/// Sends requests for one registry.
+/// Sends the requests for one registry, and reuses their connections.
 pub struct Client {
-    tls: TlsConnector,
-    /// Whether the registry is on this machine.
-    is_here: bool,
-    scheme: Scheme,
+    http: reqwest::Client,
+    trust: Trust,
+}
+
+/// A complete response.
+pub struct Response {
+    /// The URL that responded, after redirects.
+    pub url: Url,
+    pub status: StatusCode,
+    pub headers: HeaderMap,
+    pub body: Bytes,
+}
+
+/// Which URLs a registry may refer to.
+#[derive(Clone, Copy)]
+struct Trust {
+    allows_http: bool,
+    allows_loopback: bool,
+}
+
+impl Trust {
+    fn allows(self, url: &Url) -> bool {
+        let is_encrypted = url.scheme() == "https";
+        (is_encrypted || self.allows_http && url.scheme() == "http")
+            && (self.allows_loopback || !is_loopback(url))
+    }
 }
 
 impl Client {
-    /// A client for a registry, `HOST[:PORT]`.
-    pub async fn new(registry: &str) -> Result<Client, RegistryError> {
-        let unreachable =
-            |why: String| RegistryError::Unreachable { host: registry.to_owned(), why };
-        let tls = tls(registry).await.map_err(|error| unreachable(error.to_string()))?;
-        let parsed: Uri = format!("https://{registry}/v2/")
-            .parse()
-            .map_err(|error: http::uri::InvalidUri| unreachable(error.to_string()))?;
-        let is_here = is_this_machine(parsed.host().unwrap_or_default());
-        let mut client = Client { tls, is_here, scheme: Scheme::HTTPS };
-        if is_here {
-            // Such a registry has seldom a certificate. One that wants TLS says that the request is wrong, or nothing.
-            client.scheme = Scheme::HTTP;
-            let probe = client.uri(registry, "/v2/")?;
-            let answer = client.send(Request::get(probe).body(Bytes::new()).unwrap_or_default());
-            if !answer.await.is_ok_and(|answer| answer.status() != StatusCode::BAD_REQUEST) {
-                client.scheme = Scheme::HTTPS;
+    /// Makes a client for `registry` (`HOST[:PORT]`) at `url`. As in Docker, a registry on loopback is insecure and bypasses
+    /// proxies, and the certificate of an insecure registry is not verified.
+    pub async fn new(
+        settings: &Arc<Settings>,
+        registry: &str,
+        url: &Url,
+    ) -> Result<Client, RegistryError> {
+        let host = url.host_str().unwrap_or_default();
+        let failed = |why: String| RegistryError::unreachable(registry, why);
+        let is_loopback = is_loopback(url);
+        let is_insecure = is_loopback || settings.is_insecure(registry, host).await;
+        let trust = Trust {
+            allows_http: is_insecure || url.scheme() == "http",
+            allows_loopback: is_loopback,
+        };
+        let (shared, name) = (Arc::clone(settings), registry.to_owned());
+        let certificates = tokio::task::spawn_blocking(move || shared.certificates(&name)).await;
+        let certificates = certificates.map_err(|e| failed(e.to_string()))?.map_err(failed)?;
+
+        let mut builder = reqwest::Client::builder()
+            .user_agent(concat!("skep/", env!("CARGO_PKG_VERSION")))
+            .dns_resolver(Arc::new(dns::Resolver))
+            .redirect(redirect_policy(trust))
+            .referer(false)
+            .tls_certs_only(certificates.roots)
+            .tls_danger_accept_invalid_certs(is_insecure)
+            .no_proxy();
+        if let Some(identity) = certificates.identity {
+            builder = builder.identity(identity);
+        }
+        if !is_loopback {
+            let proxies = settings.proxies().map_err(failed)?;
+            builder = proxies.into_iter().fold(builder, reqwest::ClientBuilder::proxy);
+        }
+        let http = builder.build().map_err(|error| failed(root_cause(&error)))?;
+        Ok(Client { http, trust })
+    }
+
+    /// Whether the registry may be asked without TLS.
+    pub fn allows_http(&self) -> bool {
+        self.trust.allows_http
+    }
+
+    /// Sends a request and reads the response. A redirect keeps the `Authorization` header only within the same origin.
+    pub async fn send(&self, request: Request<Bytes>) -> Result<Response, RegistryError> {
+        let host = request.uri().host().unwrap_or_default().to_owned();
+        let failed =
+            |error: &(dyn Error + 'static)| RegistryError::unreachable(&host, root_cause(error));
+        let request = reqwest::Request::try_from(request).map_err(|error| failed(&error))?;
+        let url = request.url().clone();
+        if !self.trust.allows(&url) {
+            return Err(RegistryError::invalid(&url, UNSAFE_URL));
+        }
+        let response = self.http.execute(request).await.map_err(|error| {
+            match error.is_redirect() || error.is_builder() {
+                true => RegistryError::invalid(&url, root_cause(&error)),
+                false => failed(&error),
             }
-        }
-        Ok(client)
-    }
-
-    /// The address of a path on a host.
-    pub fn uri(&self, host: &str, path: &str) -> Result<Uri, RegistryError> {
-        let uri = Uri::builder().scheme(self.scheme.clone()).authority(host).path_and_query(path);
-        uri.build().map_err(|error| RegistryError::Invalid {
-            host: host.to_owned(),
-            why: error.to_string(),
-        })
-    }
-
-    /// Sends a request, and follows redirections without its credentials. Returns also who answered.
-    pub async fn follow(
-        &self,
-        request: Request<Bytes>,
-    ) -> Result<(Uri, Response<Bytes>), RegistryError> {
-        let (mut head, _) = request.into_parts();
-        for _ in 0..=REDIRECTIONS_MAX {
-            let response = self.send(Request::from_parts(head.clone(), Bytes::new())).await?;
-            let location =
-                response.headers().get(LOCATION).filter(|_| response.status().is_redirection());
-            let Some(location) = location else { return Ok((head.uri, response)) };
-            let next = location.to_str().ok().and_then(|location| resolve(&head.uri, location));
-            head.uri = next.ok_or_else(|| {
-                RegistryError::invalid(&head.uri, "it redirects to what is no address")
-            })?;
-            head.headers.remove(AUTHORIZATION);
-        }
-        Err(RegistryError::invalid(&head.uri, "too many redirections"))
-    }
-
-    /// Sends one request, and reads the answer.
-    pub async fn send(
-        &self,
-        mut request: Request<Bytes>,
-    ) -> Result<Response<Bytes>, RegistryError> {
-        let uri = request.uri().clone();
-        let tls = self.allowed(&uri)?;
-        let host = uri.host().unwrap_or_default();
-        let port = uri.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 });
-        let unreachable = |why: String| RegistryError::Unreachable { host: host.to_owned(), why };
-        let stream = connect(host, port, tls).await;
-        let stream = stream.map_err(|error| unreachable(error.to_string()))?;
-        let path = uri.path_and_query().cloned().unwrap_or(PathAndQuery::from_static("/"));
-        *request.uri_mut() = path.into();
-        let authority = uri.authority().map_or("", |authority| authority.as_str());
-        if let Ok(authority) = HeaderValue::from_str(authority) {
-            request.headers_mut().insert(HOST, authority);
-        }
-        let agent = concat!("skep/", env!("CARGO_PKG_VERSION"));
-        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(agent));
-
-        let (mut sender, connection) =
-            http1::handshake(stream).await.map_err(|error| unreachable(error.to_string()))?;
-        let exchange = async {
-            let (head, body) = sender.send_request(request.map(Full::new)).await?.into_parts();
-            let body = Limited::new(body, BODY_BYTES_MAX).collect().await?.to_bytes();
-            Ok::<_, Box<dyn std::error::Error + Send + Sync>>(Response::from_parts(head, body))
-        };
-        let mut exchange = pin!(exchange);
-        let answer = tokio::select! {
-            answer = exchange.as_mut() => answer,
-            // It may have brought the whole answer, or the exchange says how it broke.
-            _ = connection => exchange.await,
-        };
-        answer.map_err(|error| unreachable(error.to_string()))
-    }
-
-    /// Whether an address may be asked, and by what connection. What a registry leads to is no plain address, and none of
-    /// this machine, unless the registry itself is on it.
-    fn allowed(&self, uri: &Uri) -> Result<Option<&TlsConnector>, RegistryError> {
-        let is_here = is_this_machine(uri.host().unwrap_or_default());
-        match uri.scheme_str() {
-            Some("https") if self.is_here || !is_here => Ok(Some(&self.tls)),
-            Some("http") if self.is_here && is_here => Ok(None),
-            _ => Err(RegistryError::invalid(
-                uri,
-                "the registry leads to an address that is not safe",
-            )),
-        }
+        })?;
+        let url = response.url().clone();
+        let (head, body) = http::Response::from(response).into_parts();
+        let body = Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(|error| {
+            match error.is::<LengthLimitError>() {
+                true => RegistryError::invalid(&url, error.to_string()),
+                false => failed(&*error),
+            }
+        })?;
+        Ok(Response { url, status: head.status, headers: head.headers, body: body.to_bytes() })
     }
 }
 
-/// The address that a redirection names, which may be only a path.
-fn resolve(from: &Uri, location: &str) -> Option<Uri> {
-    let location: Uri = location.parse().ok()?;
-    if location.scheme().is_some() {
-        return Some(location);
+impl Response {
+    /// Turns a response with an error status into an error.
+    pub fn checked(self) -> Result<Response, RegistryError> {
+        if self.status.is_success() {
+            return Ok(self);
+        }
+        Err(RegistryError::Refused {
+            host: self.url.host_str().unwrap_or_default().to_owned(),
+            status: self.status,
+            text: manifest::error_text(&self.body)
+                .unwrap_or_else(|| format!("the response has status {}", self.status)),
+        })
     }
-    let mut parts = from.clone().into_parts();
-    parts.path_and_query = location.path_and_query().cloned();
-    Uri::from_parts(parts).ok()
+}
+
+fn redirect_policy(trust: Trust) -> redirect::Policy {
+    redirect::Policy::custom(move |attempt| {
+        if attempt.previous().len() > REDIRECTS_MAX {
+            attempt.error("too many redirects")
+        } else if !trust.allows(attempt.url()) {
+            attempt.error(UNSAFE_URL)
+        } else {
+            attempt.follow()
+        }
+    })
+}
+
+fn is_loopback(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.to_canonical().is_loopback())
+}
+
+/// The innermost error. The outer ones only repeat the URL.
+fn root_cause(mut error: &(dyn Error + 'static)) -> String {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    error.to_string()
 }

@@ -43,7 +43,7 @@ fn wiped<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Zeroizing<String>
 }
 
 impl Credentials {
-    /// Reads the header; nothing if it has no credentials.
+    /// Reads the header; `None` if it has no credentials.
     pub fn read(header: &str) -> Option<Credentials> {
         let json = Zeroizing::new(BASE64_URL.decode(header.trim()).ok()?);
         let read: Credentials = skep_shapes::json::read(&json).ok()?;
@@ -53,7 +53,7 @@ impl Credentials {
         (!is_empty).then_some(read)
     }
 
-    /// Whether they are those of the image's registry. Clients name it, some without its name.
+    /// Whether the credentials are for the image's registry. Some clients leave the server address empty.
     pub fn are_for(&self, image: &ImageReference) -> bool {
         let host = |address: &str| {
             let address = address.split_once("://").map_or(address, |(_, rest)| rest);
@@ -64,7 +64,7 @@ impl Credentials {
             || host(&self.serveraddress) == host(image.registry())
     }
 
-    /// Name and password, as a registry reads them.
+    /// Returns the header for basic authentication.
     pub fn basic(&self) -> Option<HeaderValue> {
         if self.username.is_empty() {
             return None;
@@ -73,7 +73,7 @@ impl Credentials {
         secret(&format!("Basic {}", BASE64_STANDARD.encode(pair.as_bytes())))
     }
 
-    /// A token that the client got itself.
+    /// Returns the header for a bearer token that the client supplied.
     pub fn registry_token(&self) -> Option<HeaderValue> {
         (!self.registrytoken.is_empty())
             .then(|| secret(&format!("Bearer {}", *self.registrytoken)))
@@ -88,7 +88,7 @@ fn secret(text: &str) -> Option<HeaderValue> {
     Some(value)
 }
 
-/// Asks a token service for a token.
+/// Builds the request to a token service.
 pub fn token_request(
     realm: &Uri,
     service: &str,

@@ -1,15 +1,18 @@
-//! Manifests, and what clients are told of them.
+//! Manifests, and their summary in the Engine API.
 
 use aws_lc_rs::digest::{SHA256, SHA384, SHA512, digest};
 use serde::{Deserialize, Serialize};
 
-/// The answer about an image, as Docker's API has it.
+/// The media type of a single image in OCI format.
+pub const OCI_IMAGE: &str = "application/vnd.oci.image.manifest.v1+json";
+
+/// The result of a lookup, in the format of Docker's API.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Distribution {
     /// The manifest.
     pub descriptor: Descriptor,
-    /// Where it runs. Nothing if the registry does not tell.
+    /// The platforms that the image runs on, if the registry reports any.
     pub platforms: Option<Vec<Platform>>,
 }
 
@@ -17,20 +20,22 @@ pub struct Distribution {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Descriptor {
-    /// Its type.
+    /// The media type of the manifest.
     pub media_type: String,
-    /// Its digest.
+    /// The digest of the manifest.
     pub digest: String,
-    /// Its length in bytes.
+    /// The length of the manifest in bytes.
     pub size: usize,
 }
 
-/// An operating system on a kind of processor.
+/// An operating system and a CPU architecture.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Platform {
-    architecture: String,
-    os: String,
+    /// The CPU architecture, such as `amd64`.
+    pub architecture: String,
+    /// The operating system, such as `linux`.
+    pub os: String,
     #[serde(rename = "os.version", skip_serializing_if = "String::is_empty")]
     os_version: String,
     #[serde(rename = "os.features", skip_serializing_if = "Vec::is_empty")]
@@ -72,13 +77,15 @@ struct Part {
 impl Manifest {
     /// Reads a manifest.
     pub fn read(body: &[u8]) -> Result<Manifest, String> {
-        serde_json::from_slice(body).map_err(|error| format!("its manifest is invalid: {error}"))
+        serde_json::from_slice(body).map_err(|error| format!("the manifest is invalid: {error}"))
     }
 
-    /// Its type, which the manifest names itself, or the answer with it.
-    pub fn kind(&self, of_answer: Option<&str>) -> String {
+    /// Returns the media type in the manifest, or else the `Content-Type` of the response.
+    pub fn kind(&self, content_type: Option<&str>) -> String {
         match self.media_type.as_str() {
-            "" => of_answer.and_then(|kind| kind.split(';').next()).unwrap_or_default().to_owned(),
+            "" => {
+                content_type.and_then(|kind| kind.split(';').next()).unwrap_or_default().to_owned()
+            }
             own => own.to_owned(),
         }
     }
@@ -88,16 +95,19 @@ impl Manifest {
         self.config.as_ref().map(|config| config.digest.as_str())
     }
 
-    /// The platforms of a list.
+    /// Returns the platforms of a list. As in Docker, an entry without one gives an empty platform, which matches any node.
     pub fn platforms(self) -> Vec<Platform> {
-        self.manifests.into_iter().filter_map(|part| part.platform).collect()
+        self.manifests.into_iter().map(|part| part.platform.unwrap_or_default()).collect()
     }
 }
 
 /// The platform in an image's configuration.
 pub fn platform_of_config(body: &[u8]) -> Vec<Platform> {
     let platform: Option<Platform> = serde_json::from_slice(body).ok();
-    platform.into_iter().filter(|found| !found.os.is_empty()).collect()
+    platform
+        .into_iter()
+        .filter(|found| !(found.os.is_empty() && found.architecture.is_empty()))
+        .collect()
 }
 
 /// The digest of these bytes by the algorithm of another digest; `None` if it is not known.
@@ -151,6 +161,7 @@ mod tests {
             json!([
                 { "architecture": "amd64", "os": "linux" },
                 { "architecture": "arm", "os": "linux", "variant": "v7" },
+                { "architecture": "", "os": "" },
             ])
         );
         let image = Manifest::read(br#"{"config":{"digest":"sha256:c"}}"#).unwrap();

@@ -1,28 +1,30 @@
-//! A registry on loopback with a token service, and a stranger beside it that would like to have credentials.
+//! Lookups in mock registries on loopback.
 
-use std::{net::SocketAddr, sync::Arc, time::Instant};
+mod engine_settings;
+
+use std::{net::SocketAddr, path::Path, time::Instant};
 
 use axum::{
     Router,
     extract::{Request, State},
     response::{IntoResponse as _, Response as Answer},
 };
-use http::header::{HeaderName, LOCATION};
+use http::header::{AUTHORIZATION, LOCATION, WWW_AUTHENTICATE};
 use serde_json::{Value, json};
 use tokio::{net::TcpListener, sync::Mutex};
 
-use super::*;
+use super::{manifest::digest_of, *};
 
 const IMAGE_TYPE: &str = "application/vnd.docker.distribution.manifest.v2+json";
 const CONFIG: &str = r#"{"architecture":"arm64","os":"linux","config":{}}"#;
 
-/// What a server was asked: the path, and the authorization.
-type Asked = Arc<Mutex<Vec<(String, String)>>>;
+/// The path and the authorization of each request.
+type Requests = Arc<Mutex<Vec<(String, String)>>>;
 
 /// A server that answers by the path and the authorization.
 struct Server {
     addr: SocketAddr,
-    asked: Asked,
+    requests: Requests,
 }
 
 type Rule = fn(&str, &str, &str) -> Answer;
@@ -32,34 +34,41 @@ impl Server {
     async fn start(ip: &str, other: Option<SocketAddr>, rule: Rule) -> Server {
         let listener = TcpListener::bind((ip, 0)).await.unwrap();
         let addr = listener.local_addr().unwrap();
-        let asked = Asked::default();
+        let requests = Requests::default();
         let named = other.unwrap_or(addr).to_string();
-        let answer = move |State(asked): State<Asked>, request: Request| async move {
+        let answer = move |State(requests): State<Requests>, request: Request| async move {
             let path = request.uri().to_string();
             let authorization = request.headers().get(AUTHORIZATION);
             let authorization = authorization.map_or("", |it| it.to_str().unwrap()).to_owned();
             let answer = rule(&path, &authorization, &named);
-            asked.lock().await.push((path, authorization));
+            requests.lock().await.push((path, authorization));
             answer
         };
-        let router = Router::new().fallback(answer).with_state(asked.clone());
+        let router = Router::new().fallback(answer).with_state(requests.clone());
         tokio::spawn(async move { axum::serve(listener, router).await });
-        Server { addr, asked }
+        Server { addr, requests }
     }
 
     async fn inspect(&self, image: &str) -> Result<Value, String> {
-        let image = format!("{}/{image}", self.addr);
-        let image = ImageReference::parse(&image).unwrap();
-        // {"username":"ann","password":"secret"}
-        let ann = Credentials::read("eyJ1c2VybmFtZSI6ImFubiIsInBhc3N3b3JkIjoic2VjcmV0In0=");
-        inspect(&image, ann).await.map(|found| json!(found)).map_err(|error| error.to_string())
+        let no_settings = tempfile::tempdir().unwrap();
+        inspect_with(no_settings.path(), &format!("{}/{image}", self.addr)).await
     }
 
-    /// Who was shown credentials.
+    /// The credentials that the server received.
     async fn authorizations(&self) -> Vec<String> {
-        let asked = self.asked.lock().await;
-        asked.iter().map(|(_, own)| own.clone()).filter(|own| !own.is_empty()).collect()
+        let requests = self.requests.lock().await;
+        requests.iter().map(|(_, own)| own.clone()).filter(|own| !own.is_empty()).collect()
     }
+}
+
+/// Looks up an image as the user `ann`, with the engine's settings in `folder`.
+async fn inspect_with(folder: &Path, image: &str) -> Result<Value, String> {
+    let image = ImageReference::parse(image).unwrap();
+    // {"username":"ann","password":"secret"}
+    let ann = Credentials::read("eyJ1c2VybmFtZSI6ImFubiIsInBhc3N3b3JkIjoic2VjcmV0In0=");
+    let registry = Registry { config_folder: folder.to_owned(), ..Registry::of(&image) };
+    let found = registry.inspect(&image, ann.as_ref()).await;
+    found.map(|found| json!(found)).map_err(|error| error.to_string())
 }
 
 const ANN: &str = "Basic YW5uOnNlY3JldA==";
@@ -79,6 +88,10 @@ fn manifest() -> String {
         .to_string()
 }
 
+fn public_image(path: &str, _: &str, _: &str) -> Answer {
+    if path.contains("/blobs/") { CONFIG.into_response() } else { manifest().into_response() }
+}
+
 fn expected() -> Value {
     let manifest = manifest();
     let digest = digest_of("sha256", manifest.as_bytes()).unwrap();
@@ -89,11 +102,10 @@ fn expected() -> Value {
 }
 
 #[tokio::test]
-async fn an_image_is_found_with_a_token_and_its_parts_elsewhere_without() {
+async fn an_image_is_found_with_a_token_or_a_password() {
     let store = Server::start("127.0.0.2", None, |_, _, _| CONFIG.into_response()).await;
     let registry =
         Server::start("127.0.0.1", None, |path, authorization, own| match (path, authorization) {
-            ("/v2/", _) => ().into_response(),
             ("/token?a=b&service=r%20%26&scope=repository%3Ateam%2Fapp%3Apull", ANN) => {
                 r#"{"token":"t0ken"}"#.into_response()
             }
@@ -110,7 +122,6 @@ async fn an_image_is_found_with_a_token_and_its_parts_elsewhere_without() {
     let registry =
         Server::start("127.0.0.1", Some(store.addr), |path, authorization, store| {
             match (path, authorization) {
-                ("/v2/", _) => ().into_response(),
                 (_, "") => unauthorized("Basic realm=x".into()),
                 (path, ANN) if path.contains("/manifests/latest") => manifest().into_response(),
                 (_, _) => redirect(format!("http://{store}/stored")),
@@ -118,35 +129,68 @@ async fn an_image_is_found_with_a_token_and_its_parts_elsewhere_without() {
         });
     let registry = registry.await;
     assert_eq!(registry.inspect("app").await.unwrap(), expected());
-    assert_eq!(store.asked.lock().await[..], [("/stored".to_owned(), String::new())]);
+    assert_eq!(store.requests.lock().await[..], [("/stored".to_owned(), String::new())]);
 }
 
 #[tokio::test]
-async fn credentials_go_to_nobody_that_a_redirection_names() {
-    let stranger = Server::start("127.0.0.2", None, |_, _, own| {
+async fn the_target_of_a_redirect_gets_no_credentials() {
+    let other = Server::start("127.0.0.2", None, |_, _, own| {
         unauthorized(format!(r#"Bearer realm="http://{own}/token",service="r""#))
     });
-    let stranger = stranger.await;
-    let registry =
-        Server::start("127.0.0.1", Some(stranger.addr), |path, _, stranger| match path {
-            "/v2/" => ().into_response(),
-            _ => redirect(format!("http://{stranger}/x")),
-        });
+    let other = other.await;
+    let registry = Server::start("127.0.0.1", Some(other.addr), |_, _, other| {
+        redirect(format!("http://{other}/x"))
+    });
     let registry = registry.await;
     assert_eq!(registry.inspect("app").await.unwrap_err(), "127.0.0.2: unauthorized: who are you?");
-    assert!(stranger.authorizations().await.is_empty());
+    assert!(other.authorizations().await.is_empty());
 }
 
 #[tokio::test]
-async fn answers_that_cannot_be_right_are_errors() {
+async fn a_redirect_keeps_the_token_only_within_the_registry() {
+    let store = Server::start("127.0.0.1", None, |path, _, _| match path {
+        "/first" => redirect("/second".into()),
+        _ => CONFIG.into_response(),
+    });
+    let store = store.await;
+    let registry =
+        Server::start("127.0.0.1", Some(store.addr), |path, authorization, store| {
+            match (path, authorization) {
+                ("/v2/app/manifests/moved", _) => redirect("latest".into()),
+                (_, "") => unauthorized("Basic realm=x".into()),
+                ("/v2/app/manifests/latest", ANN) => redirect("/stored".into()),
+                ("/stored", ANN) => manifest().into_response(),
+                _ => redirect(format!("http://{store}/first")),
+            }
+        });
+    assert_eq!(registry.await.inspect("app:moved").await.unwrap(), expected());
+    assert_eq!(store.authorizations().await, [""; 0]);
+}
+
+#[tokio::test]
+async fn the_target_of_a_redirect_gets_its_own_anonymous_token() {
+    let target =
+        Server::start("127.0.0.2", None, |path, authorization, own| match (path, authorization) {
+            ("/token?service=s&scope=moved", "") => r#"{"token":"t0ken"}"#.into_response(),
+            (path, "Bearer t0ken") => public_image(path, "", ""),
+            _ => {
+                unauthorized(format!(r#"Bearer realm="http://{own}/token",service=s,scope=moved"#))
+            }
+        });
+    let registry = Server::start("127.0.0.1", Some(target.await.addr), |path, _, target| {
+        redirect(format!("http://{target}/moved{path}"))
+    });
+    assert_eq!(registry.await.inspect("app").await.unwrap(), expected());
+}
+
+#[tokio::test]
+async fn invalid_responses_are_errors() {
     let registry = Server::start("127.0.0.1", None, |path, _, own| {
         let name = path.rsplit('/').next().unwrap_or_default();
-        let kind = (HeaderName::from_static("x"), "y");
         match name {
-            "" => ().into_response(),
             "round" => redirect(path.to_owned()),
             "ftp" => redirect(format!("ftp://{own}/")),
-            "page" => ([kind], "<html>").into_response(),
+            "page" => "<html>".into_response(),
             "large" => vec![b' '; 5 << 20].into_response(),
             "missing" => {
                 let text = r#"{"errors":[{"code":"MANIFEST_UNKNOWN","message":"no such tag"}]}"#;
@@ -159,9 +203,9 @@ async fn answers_that_cannot_be_right_are_errors() {
     let registry = registry.await;
     let other = format!("app@sha256:{}", "0".repeat(64));
     for (image, expected) in [
-        ("app:round", "too many redirections"),
+        ("app:round", "too many redirects"),
         ("app:ftp", "not safe"),
-        ("app:page", "its manifest is invalid"),
+        ("app:page", "the manifest is invalid"),
         ("app:large", "length limit exceeded"),
         ("app:missing", "manifest unknown: no such tag"),
         ("app:broken", "status 502 Bad Gateway"),
@@ -173,12 +217,13 @@ async fn answers_that_cannot_be_right_are_errors() {
 }
 
 #[tokio::test]
-async fn a_registry_that_is_silent_is_not_waited_for() {
+async fn a_silent_registry_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let image = format!("{}/app", listener.local_addr().unwrap());
     let image = ImageReference::parse(&image).unwrap();
-    let (start, limit) = (Instant::now(), Duration::from_millis(100));
-    let error = inspect_within(limit, &image, None).await.unwrap_err();
-    assert!(matches!(error, RegistryError::Late(..)), "{error}");
-    assert!(start.elapsed() < TIME_MAX);
+    let start = Instant::now();
+    let registry = Registry { timeout: Duration::from_millis(100), ..Registry::of(&image) };
+    let error = registry.inspect(&image, None).await.unwrap_err();
+    assert!(matches!(error, RegistryError::TimedOut(..)), "{error}");
+    assert!(start.elapsed() < LOOKUP_TIMEOUT);
 }

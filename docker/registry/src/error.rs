@@ -1,0 +1,59 @@
+//! The errors of a lookup.
+
+use std::time::Duration;
+
+use http::StatusCode;
+use reqwest::Url;
+
+/// Why a registry lookup failed.
+#[derive(Debug, thiserror::Error)]
+pub enum RegistryError {
+    /// No connection could be made, or it broke.
+    #[error("cannot reach {host}: {why}")]
+    Unreachable {
+        /// The host of the registry or its token service.
+        host: String,
+        /// The cause.
+        why: String,
+    },
+    /// The registry did not answer within the timeout.
+    #[error("the registry {0} did not answer within {1:?}")]
+    TimedOut(String, Duration),
+    /// The former name of `TimedOut`. Lookups do not return it.
+    #[deprecated(note = "renamed to `TimedOut`")]
+    #[error("the registry {0} did not answer within {1:?}")]
+    Late(String, Duration),
+    /// The response has an error status.
+    #[error("{host}: {text}")]
+    Refused {
+        /// The host that responded.
+        host: String,
+        /// The status of the response.
+        status: StatusCode,
+        /// The error message in the response.
+        text: String,
+    },
+    /// The response is malformed, or unsafe to follow.
+    #[error("{host}: {why}")]
+    Invalid {
+        /// The host that responded.
+        host: String,
+        /// What is wrong with the response.
+        why: String,
+    },
+}
+
+impl RegistryError {
+    /// Whether lookups of other images in the same registry would fail too.
+    pub fn is_unreachable(&self) -> bool {
+        matches!(self, RegistryError::Unreachable { .. } | RegistryError::TimedOut(..))
+    }
+
+    pub(crate) fn invalid(url: &Url, why: impl Into<String>) -> RegistryError {
+        RegistryError::Invalid { host: url.host_str().unwrap_or_default().into(), why: why.into() }
+    }
+
+    pub(crate) fn unreachable(host: &str, why: impl Into<String>) -> RegistryError {
+        RegistryError::Unreachable { host: host.to_owned(), why: why.into() }
+    }
+}

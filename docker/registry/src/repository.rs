@@ -1,0 +1,139 @@
+//! Reads the manifest of an image from one registry or mirror, and answers its authentication challenges.
+
+use bytes::Bytes;
+use http::{
+    HeaderValue, Request, StatusCode, Uri,
+    header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE},
+};
+use reqwest::Url;
+use skep_shapes::image::{DOCKER_HUB, ImageReference};
+
+use crate::{
+    Credentials, Distribution, RegistryError,
+    challenge::Challenge,
+    client::{Client, Response},
+    credentials,
+    manifest::{self, Manifest, digest_of},
+};
+
+/// The supported types of manifests.
+const MANIFEST_TYPES: &str = "application/vnd.oci.image.index.v1+json, \
+    application/vnd.docker.distribution.manifest.list.v2+json, application/vnd.oci.image.manifest.v1+json, \
+    application/vnd.docker.distribution.manifest.v2+json";
+
+/// An image's repository in a registry.
+pub struct Repository<'a> {
+    client: &'a Client,
+    registry: &'a Url,
+    image: &'a ImageReference<'a>,
+    path: String,
+    credentials: Option<&'a Credentials>,
+    /// The answer to the registry's last challenge.
+    authorization: Option<HeaderValue>,
+}
+
+impl<'a> Repository<'a> {
+    pub fn new(
+        client: &'a Client,
+        registry: &'a Url,
+        image: &'a ImageReference<'a>,
+        credentials: Option<&'a Credentials>,
+    ) -> Repository<'a> {
+        let path = match image.registry() {
+            DOCKER_HUB if !image.path.contains('/') => format!("library/{}", image.path),
+            _ => image.path.to_owned(),
+        };
+        Repository { client, registry, image, path, credentials, authorization: None }
+    }
+
+    /// Returns the digest and the platforms of the image.
+    pub async fn inspect(mut self) -> Result<Distribution, RegistryError> {
+        let name = self.image.digest.or(self.image.tag).unwrap_or("latest");
+        let Response { url, headers, body, .. } = self.get(&format!("manifests/{name}")).await?;
+        let digest = match self.image.digest {
+            Some(digest) if digest_of(digest, &body).as_deref() == Some(digest) => {
+                digest.to_owned()
+            }
+            Some(_) => return Err(RegistryError::invalid(&url, "the manifest has another digest")),
+            None => digest_of("sha256", &body).unwrap_or_default(),
+        };
+        let manifest = Manifest::read(&body).map_err(|why| RegistryError::invalid(&url, why))?;
+        let kind = manifest.kind(headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()));
+        let platforms = match manifest.config() {
+            None => manifest.platforms(),
+            // Docker reports no platform for a single image in OCI format.
+            Some(_) if kind == manifest::OCI_IMAGE => Vec::new(),
+            // The image is usable even if its configuration, which has the platform, cannot be read.
+            Some(config) => match self.get(&format!("blobs/{config}")).await {
+                Ok(blob) if digest_of(config, &blob.body).as_deref() == Some(config) => {
+                    manifest::platform_of_config(&blob.body)
+                }
+                _ => Vec::new(),
+            },
+        };
+        Ok(Distribution::new(kind, digest, body.len(), platforms))
+    }
+
+    /// Gets a manifest or blob, and repeats the request once if it is challenged.
+    async fn get(&mut self, part: &str) -> Result<Response, RegistryError> {
+        let base = self.registry.as_str().trim_end_matches('/');
+        let url = format!("{base}/v2/{}/{part}", self.path);
+        let response = self.send(&url, self.authorization.as_ref()).await?;
+        let challenges = response.headers.get_all(WWW_AUTHENTICATE).iter();
+        let challenge = Challenge::choose(challenges.filter_map(|value| value.to_str().ok()));
+        let Some(challenge) = challenge.filter(|_| response.status == StatusCode::UNAUTHORIZED)
+        else {
+            return response.checked();
+        };
+        // The target of a redirect gets an anonymous token: the credentials are only for the registry.
+        let is_registry = response.url.origin() == self.registry.origin();
+        let credentials = self.credentials.filter(|_| is_registry);
+        let Some(authorization) = self.authorize(&response.url, &challenge, credentials).await?
+        else {
+            return response.checked();
+        };
+        if is_registry {
+            self.authorization = Some(authorization.clone());
+        }
+        self.send(response.url.as_str(), Some(&authorization)).await?.checked()
+    }
+
+    async fn send(
+        &self,
+        url: &str,
+        authorization: Option<&HeaderValue>,
+    ) -> Result<Response, RegistryError> {
+        let mut request = Request::get(url).header(ACCEPT, MANIFEST_TYPES);
+        if let Some(authorization) = authorization {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        let invalid = |error: http::Error| RegistryError::invalid(self.registry, error.to_string());
+        self.client.send(request.body(Bytes::new()).map_err(invalid)?).await
+    }
+
+    /// Returns the `Authorization` header for a challenge from `url`: the credentials, or a token from the token service.
+    async fn authorize(
+        &self,
+        url: &Url,
+        challenge: &Challenge,
+        credentials: Option<&Credentials>,
+    ) -> Result<Option<HeaderValue>, RegistryError> {
+        let Challenge::Bearer { realm, service, scope } = challenge else {
+            return Ok(credentials.and_then(Credentials::basic));
+        };
+        if let Some(token) = credentials.and_then(Credentials::registry_token) {
+            return Ok(Some(token));
+        }
+        let own_scope = format!("repository:{}:pull", self.path);
+        // After a redirect, the repository may have another path.
+        let is_redirected = url.origin() != self.registry.origin();
+        let scope = if is_redirected && !scope.is_empty() { scope } else { &own_scope };
+        let realm = realm.parse::<Uri>().ok().filter(|realm| realm.scheme().is_some());
+        let request = realm
+            .and_then(|realm| credentials::token_request(&realm, service, scope, credentials))
+            .ok_or_else(|| RegistryError::invalid(url, "invalid URL of the token service"))?;
+        let response = self.client.send(request).await?.checked()?;
+        let missing = || RegistryError::invalid(&response.url, "the response has no token");
+        credentials::token(&response.body).map(Some).ok_or_else(missing)
+    }
+}

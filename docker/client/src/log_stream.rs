@@ -1,4 +1,4 @@
-//! What tasks write, each line once, also when the leader is lost in the middle.
+//! Streams the logs of tasks. Each line is delivered once, also across a change of leader.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -14,17 +14,17 @@ use tonic::{Code, Status, Streaming};
 
 use crate::backend::Backend;
 
-/// How the managers begin what they say of logs that are not all there.
+/// The prefix of the managers' error for incomplete logs.
 pub const INCOMPLETE: &str = "warning: incomplete log stream.";
-/// Pause before logs that are followed are asked for again, after the leader was lost.
-const AGAIN: Duration = Duration::from_millis(500);
+/// Delay before subscribing again after the leader was lost.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Timeout for a new leader: longer than an election.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// More tasks than a service of ours has; beyond it lines may come twice after an interruption.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum number of tracked tasks. Beyond it, lines may repeat after an interruption.
 const TASKS_REMEMBERED_MAX: usize = 1_000_000;
 
 /// How far each task's log has been read.
-type Read = HashMap<String, Timestamp>;
+type Positions = HashMap<String, Timestamp>;
 
 /// The logs of a service or a task.
 pub struct LogStream {
@@ -32,14 +32,14 @@ pub struct LogStream {
     selector: LogSelector,
     options: LogSubscriptionOptions,
     stream: Option<Streaming<SubscribeLogsMessage>>,
-    read: Read,
-    /// What was read before an interruption. It comes again, and is left out.
-    known: Read,
+    read: Positions,
+    /// The positions at the last interruption. Earlier lines are sent again, and are skipped.
+    known: Positions,
     lost_at: Option<Instant>,
 }
 
 impl LogStream {
-    /// Asks for nothing yet.
+    /// Creates the stream. It subscribes at the first read.
     pub fn new(
         backend: Backend,
         selector: LogSelector,
@@ -50,13 +50,13 @@ impl LogStream {
             selector,
             options,
             stream: None,
-            read: Read::new(),
-            known: Read::new(),
+            read: Positions::new(),
+            known: Positions::new(),
             lost_at: None,
         }
     }
 
-    /// The next lines; nothing after the last ones. An error is final.
+    /// Returns the next lines, or `None` at the end. An error is final.
     pub async fn next(&mut self) -> Result<Option<Vec<LogMessage>>, Status> {
         loop {
             let status = match &mut self.stream {
@@ -83,30 +83,31 @@ impl LogStream {
             };
             self.stream = None;
             let lost_at = *self.lost_at.get_or_insert_with(Instant::now);
-            if !self.options.follow || !is_passing(&status) || lost_at.elapsed() >= SILENCE_MAX {
+            if !self.options.follow || !is_transient(&status) || lost_at.elapsed() >= LEADER_TIMEOUT
+            {
                 return Err(status);
             }
-            sleep(AGAIN).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
     async fn subscribe(&self) -> Result<Streaming<SubscribeLogsMessage>, Status> {
         let mut options = self.options.clone();
-        // After an interruption it goes on from the task that was read least far.
+        // After an interruption, resume from the oldest position of any task.
         if let Some(read) = self.read.values().min_by_key(|t| (t.seconds, t.nanos)) {
             options.since = Some(*read);
             options.tail = 0;
         }
         let request =
             SubscribeLogsRequest { selector: Some(self.selector.clone()), options: Some(options) };
-        // No deadline: logs may take as long as they are.
+        // No deadline, because logs can be of any length.
         Ok(self.backend.logs().subscribe_logs(request).await?.into_inner())
     }
 
     fn unread(&mut self, mut lines: Vec<LogMessage>) -> Vec<LogMessage> {
         lines.retain(|line| {
             if is_notice(line) {
-                // What a node said before comes again when it is back.
+                // A node resends its earlier lines when it reconnects.
                 self.known.clone_from(&self.read);
                 return true;
             }
@@ -125,11 +126,11 @@ impl LogStream {
     }
 }
 
-/// Whether it is worth asking again: there is no leader for a moment.
-fn is_passing(status: &Status) -> bool {
-    let passing = matches!(
+/// Whether the error is transient, such as during an election.
+fn is_transient(status: &Status) -> bool {
+    let transient = matches!(
         status.code(),
         Code::Unavailable | Code::Aborted | Code::Cancelled | Code::Unknown
     );
-    passing && !status.message().contains(INCOMPLETE)
+    transient && !status.message().contains(INCOMPLETE)
 }

@@ -18,11 +18,11 @@ use tokio::{task::JoinSet, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-/// Connections at once; further ones wait.
+/// Maximum number of concurrent connections. Further ones wait.
 const CONNECTIONS_MAX: usize = 1024;
-/// The time that a client has for the head of a request. It also limits idle connections.
+/// Timeout for the head of a request. It also limits idle connections.
 pub const HEAD_TIMEOUT: Duration = Duration::from_secs(300);
-/// The time that requests in progress have when the daemon stops.
+/// Timeout for requests in progress at shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves HTTP/1 with `answer` until `shutdown`, and lets requests in progress end.

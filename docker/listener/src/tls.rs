@@ -22,9 +22,9 @@ use tokio::{
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use zeroize::Zeroizing;
 
-/// The time that a client has for its TLS handshake.
-const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
-/// Handshakes at once.
+/// Timeout for a client's TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of concurrent handshakes.
 const HANDSHAKES_MAX: usize = 64;
 
 /// Why TLS cannot be set up.
@@ -33,7 +33,7 @@ pub enum TlsError {
     /// A file could not be read.
     #[error("cannot read {}: {source}", path.display())]
     Read { path: PathBuf, source: io::Error },
-    /// A file is no text.
+    /// A file is not text.
     #[error("cannot read {}: {source}", path.display())]
     Text { path: PathBuf, source: skep_input::TextError },
     /// A file without a certificate.
@@ -100,7 +100,7 @@ fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, TlsError> {
     text.map_err(|source| TlsError::Text { path: path.to_owned(), source })
 }
 
-/// Accepts TLS connections. Handshakes run side by side, so that a slow client holds up nobody.
+/// Accepts TLS connections. Handshakes run concurrently, so that a slow client does not block others.
 pub struct TlsListener {
     listener: TcpListener,
     tls: TlsAcceptor,
@@ -123,8 +123,8 @@ impl Listener for TlsListener {
             let is_full = self.handshakes.len() >= HANDSHAKES_MAX;
             tokio::select! {
                 (stream, addr) = Listener::accept(&mut self.listener), if !is_full => {
-                    let handshake = timeout(HANDSHAKE_TIME_MAX, self.tls.accept(stream));
-                    // A client that gives up, or has no certificate, is its own affair.
+                    let handshake = timeout(HANDSHAKE_TIMEOUT, self.tls.accept(stream));
+                    // A failed handshake affects only its client, so it is ignored.
                     self.handshakes.spawn(async move { Some((handshake.await.ok()?.ok()?, addr)) });
                 }
                 Some(Ok(Some(accepted))) = self.handshakes.join_next() => return accepted,

@@ -79,7 +79,7 @@ pub struct ContainerSpec<'a> {
     pub oom_score_adj: i64,
 }
 
-/// Spans of time are nanoseconds.
+/// Durations are in nanoseconds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename = "container.HealthConfig", rename_all = "PascalCase")]
 pub struct HealthConfig<'a> {
@@ -288,7 +288,7 @@ impl TryFrom<ContainerSpec<'_>> for swarmkit::ContainerSpec {
             }),
             healthcheck: spec.healthcheck.map(Into::into),
             isolation: isolation.into(),
-            // Among the limits of the task's resources.
+            // Docker has it in the resource limits of the task.
             pids_limit: 0,
             sysctls: spec.sysctls.into_owned(),
             capability_add: spec.capability_add.into(),

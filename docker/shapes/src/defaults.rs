@@ -1,5 +1,5 @@
-//! What holds where the spec of a service says nothing. `docker service inspect` fills it in, so that operators see what their
-//! service does; what is stored stays as it is.
+//! The defaults of a service's spec. `docker service inspect` fills them in, so that operators see what their
+//! service does. The stored spec does not change.
 
 use skep_proto::{
     interned::Interned,

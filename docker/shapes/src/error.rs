@@ -1,6 +1,6 @@
-//! What is wrong with what a client sent, in the words that clients of the stock engine know.
+//! Errors in the specs that clients send, with the stock engine's messages.
 
-/// Why an object cannot be made of what was sent.
+/// Why a spec cannot be converted to a message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SpecError {
     #[error("unsupported runtime")]
@@ -33,7 +33,7 @@ pub enum SpecError {
         r#"invalid CredentialSpec: must either provide "file", "registry", or "config" for credential spec"#
     )]
     NoCredentialSpec,
-    /// Two or three of them.
+    /// More than one source of credentials is set.
     #[error("invalid CredentialSpec: cannot specify both {0} credential specs")]
     SeveralCredentialSpecs(String),
     #[error("invalid Role: {0:?}")]

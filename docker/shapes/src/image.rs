@@ -7,10 +7,10 @@ const TAG_MAX: usize = 128;
 /// An algorithm's digest in hexadecimal has at least this many characters.
 const DIGEST_HEX_MIN: usize = 32;
 
-/// Docker's own registry, where images without a host are.
+/// Docker Hub, the registry of images without a host.
 pub const DOCKER_HUB: &str = "docker.io";
 
-/// What Docker calls it where credentials are: in its configuration file, and in the headers of its clients.
+/// The name of Docker Hub in `config.json` and in the credentials that clients send.
 pub const DOCKER_HUB_LOGIN: &str = "https://index.docker.io/v1/";
 
 /// The parts of a reference.
@@ -60,7 +60,7 @@ impl<'a> ImageReference<'a> {
         is_valid.then_some(ImageReference { host, path, tag, digest })
     }
 
-    /// `host[:port]` of the registry. Docker's own has two names, of which this returns one.
+    /// Returns the registry's `host[:port]`. Both names of Docker Hub give [`DOCKER_HUB`].
     pub fn registry(&self) -> &'a str {
         match self.host {
             None | Some("index.docker.io") => DOCKER_HUB,
@@ -68,19 +68,21 @@ impl<'a> ImageReference<'a> {
         }
     }
 
-    /// The name with this digest, as Docker writes it: with a tag, and without what Docker's own registry goes without.
+    /// Returns the reference with this digest as Docker writes it: with a tag, and without Docker Hub's default prefixes.
     pub fn with_digest(&self, digest: &str) -> String {
         let tag = self.tag.unwrap_or("latest");
         match self.registry() {
             DOCKER_HUB => {
-                let path = self.path.strip_prefix("library/").unwrap_or(self.path);
+                let official =
+                    self.path.strip_prefix("library/").filter(|name| !name.contains('/'));
+                let path = official.unwrap_or(self.path);
                 format!("{path}:{tag}@{digest}")
             }
             host => format!("{host}/{}:{tag}@{digest}", self.path),
         }
     }
 
-    /// What Docker calls the registry where credentials are.
+    /// Returns the name under which Docker stores the registry's credentials.
     pub fn login(&self) -> &'a str {
         match self.registry() {
             DOCKER_HUB => DOCKER_HUB_LOGIN,

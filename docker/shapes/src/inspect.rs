@@ -12,13 +12,13 @@ use super::{
 
 /// A shape as a JSON value.
 fn value(shape: impl Serialize) -> Value {
-    // Only maps with keys that are no strings fail, and the shapes have none.
+    // Serialization fails only for maps with non-string keys, and the shapes have none.
     let mut value = serde_json::to_value(shape).unwrap_or_default();
     fill_inside(&mut value);
     value
 }
 
-/// Gives what ports, drivers and resources lack, wherever they are. Labels are not mistaken for them: theirs are all strings.
+/// Fills in the omitted fields of ports, drivers and resources at any depth. Labels never match, because their values are strings.
 fn fill_inside(value: &mut Value) {
     match value {
         Value::Object(fields) => {
@@ -38,7 +38,7 @@ fn fill_inside(value: &mut Value) {
     }
 }
 
-/// Adds a field to an object, unless it says nothing.
+/// Adds a field to an object, unless the value is empty.
 fn add(object: &mut Value, name: &str, more: impl Serialize) {
     let more = value(more);
     let says_nothing = match &more {
@@ -54,7 +54,7 @@ fn add(object: &mut Value, name: &str, more: impl Serialize) {
     }
 }
 
-/// Gives a field that an object lacks.
+/// Adds a field if the object does not have it.
 fn fill(object: &mut Value, name: &str, default: Value) {
     if object[name].is_null() {
         object[name] = default;
@@ -186,7 +186,7 @@ pub fn node(node: &swarmkit::Node) -> Value {
     shown
 }
 
-/// The network, with the head that every other object has.
+/// The network, with the metadata that all other objects have.
 pub fn network(network: &swarmkit::Network) -> Value {
     let mut shown = value(Network::from(network));
     shown["ID"] = json!(network.id);
@@ -211,7 +211,7 @@ pub fn config(config: &swarmkit::Config) -> Value {
     value(Config::from(config))
 }
 
-/// The cluster, without what lets others in: tokens and keys have commands of their own.
+/// The cluster without its tokens and keys, which have their own commands.
 pub fn cluster(cluster: &swarmkit::Cluster) -> Value {
     let mut shown = value(ClusterInfo::from(cluster));
     let digest = cluster.root_ca.as_ref().map(|root| &root.ca_cert_hash);

@@ -60,9 +60,9 @@ pub use swarm::*;
 pub use task::*;
 pub use task_spec::*;
 
-/// Text of a message, or of a client.
+/// A string that is borrowed from a message or owned.
 pub type Text<'a> = Cow<'a, str>;
-/// A list of texts.
+/// A list of strings.
 pub type Texts<'a> = Cow<'a, [String]>;
 /// Labels, options and the like.
 pub type Pairs<'a> = Cow<'a, BTreeMap<String, String>>;
@@ -72,7 +72,7 @@ fn is_empty<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// An object without fields, such as Docker's GlobalService and GlobalJob: all that it says is that it is there.
+/// An object without fields, such as Docker's GlobalService and GlobalJob. Only its presence matters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Empty {}
 
@@ -90,7 +90,7 @@ impl From<Option<swarmkit::Version>> for Version {
     }
 }
 
-/// The head that every object has.
+/// The metadata of every object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Meta {
@@ -153,7 +153,7 @@ fn nanoseconds(duration: &Duration) -> i64 {
     duration.seconds.saturating_mul(NANOSECONDS).saturating_add(duration.nanos.into())
 }
 
-/// The duration that has so many nanoseconds.
+/// Converts nanoseconds to a duration.
 fn duration(nanoseconds: i64) -> Duration {
     // The remainder is smaller than a second.
     let nanos = i32::try_from(nanoseconds % NANOSECONDS).unwrap_or_default();
@@ -179,7 +179,7 @@ mod base64 {
                 DecodeError::InvalidByte(place, _) | DecodeError::InvalidLastSymbol(place, _) => {
                     place
                 }
-                // Where the group of four begins that is not whole.
+                // The start of the incomplete group of four characters.
                 DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => text.len() & !3,
             };
             D::Error::custom(format_args!("illegal base64 data at input byte {place}"))

@@ -1,4 +1,4 @@
-//! What is mounted into a container.
+//! The mounts of a container.
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -74,7 +74,7 @@ pub struct TmpfsOptions {
     pub options: Vec<Vec<String>>,
 }
 
-/// Names of the messages are upper-case words of Docker.
+/// The protocol's enum names are Docker's words in upper case.
 fn word(name: &'static str) -> Text<'static> {
     name.to_ascii_lowercase().into()
 }
@@ -154,7 +154,7 @@ impl TryFrom<Mount<'_>> for swarmkit::Mount {
             target: mount.target.into(),
             readonly: mount.read_only,
             consistency: consistency.unwrap_or_default().into(),
-            // Options that say nothing are none, as for the stock engine.
+            // Empty options count as absent, as in the stock engine.
             bind_options: match mount.bind_options.filter(|bind| !is_empty(bind)) {
                 Some(bind) => Some(bind.try_into()?),
                 None => None,

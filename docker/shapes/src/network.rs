@@ -1,4 +1,4 @@
-//! Networks: as such, as those that tasks are on carry them, and as clients ask for them.
+//! Networks, in three forms: as listed, as attached to tasks, and as requested by clients.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -16,7 +16,7 @@ use super::{
 pub const LOCAL_PLUGIN_LABEL: &str = "skep.network.local-plugin";
 
 const SCOPE: &str = "swarm";
-/// The driver of addresses that engines have built in.
+/// The built-in IPAM driver of engines.
 const IPAM_DRIVER: &str = "default";
 
 /// A network as `GET /networks` has it.
@@ -41,7 +41,7 @@ pub struct Network<'a> {
     pub ingress: bool,
     pub config_from: ConfigReferenceOfNetwork<'a>,
     pub config_only: bool,
-    /// Of one engine, by their ids: a manager knows none.
+    /// The containers of one engine, by ID. A manager knows none.
     pub containers: Option<BTreeMap<String, Empty>>,
     #[serde(serialize_with = "or_null")]
     pub options: Pairs<'a>,
@@ -65,7 +65,7 @@ pub struct IPAM<'a> {
     pub config: Vec<SubnetConfig<'a>>,
 }
 
-/// Docker's IPAMConfig of a network as such.
+/// Docker's IPAMConfig in a listed network.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename = "network.IPAMConfig", rename_all = "PascalCase")]
 pub struct SubnetConfig<'a> {
@@ -79,7 +79,7 @@ pub struct SubnetConfig<'a> {
     pub auxiliary_addresses: Pairs<'a>,
 }
 
-/// A network as tasks carry it: what was asked for and what was decided, each for itself.
+/// A network in a task, with separate fields for the requested and the allocated state.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct AttachedNetwork<'a> {
@@ -136,7 +136,7 @@ pub struct IPAMConfig<'a> {
     pub gateway: Text<'a>,
 }
 
-/// What `POST /networks/create` is sent.
+/// The body of `POST /networks/create`.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default, rename = "network.CreateRequest", rename_all = "PascalCase")]
 pub struct NetworkCreate<'a> {
@@ -160,7 +160,7 @@ pub struct NetworkCreate<'a> {
     pub labels: Pairs<'a>,
 }
 
-/// Null where there is nothing: a map that Go never made.
+/// An empty map is `null`, like a nil map in Go.
 fn or_null<S: Serializer>(pairs: &Pairs, serializer: S) -> Result<S::Ok, S::Error> {
     Some(pairs).filter(|pairs| !pairs.is_empty()).serialize(serializer)
 }
@@ -169,7 +169,7 @@ impl<'a> From<&'a swarmkit::Network> for Network<'a> {
     fn from(network: &'a swarmkit::Network) -> Network<'a> {
         let spec = network.spec.as_ref();
         let (name, labels) = annotated(spec.and_then(|spec| spec.annotations.as_ref()));
-        // What was decided, if it has been, else what was asked for.
+        // Prefer the allocated state to the requested one.
         let driver = network.driver_state.as_ref();
         let driver = driver.or_else(|| spec.and_then(|spec| spec.driver_config.as_ref()));
         let driver = driver.map(Driver::from).unwrap_or_default();
@@ -232,7 +232,7 @@ fn config_from(spec: &swarmkit::NetworkSpec) -> Option<ConfigReferenceOfNetwork<
     }
 }
 
-/// Whether it has subnets of IPv4; the one of the pools, where none is named, is one in any swarm that was founded as usual.
+/// Whether the network has IPv4 subnets. Without a subnet it uses the default pools, which are assumed to be IPv4.
 pub fn has_ipv4(ipam: &swarmkit::IpamOptions) -> bool {
     let is_ipv4 = |config: &swarmkit::IpamConfig| !config.subnet.contains(':');
     ipam.configs.is_empty() || ipam.configs.iter().any(is_ipv4)

@@ -1,4 +1,4 @@
-//! Secrets and configs. A secret's data comes in and is never shown.
+//! Secrets and configs. The data of a secret is accepted, but never returned.
 
 use prost::bytes::Bytes;
 use serde::{Deserialize, Serialize};

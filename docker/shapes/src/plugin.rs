@@ -12,7 +12,7 @@ use super::is_empty;
 
 /// The kind under which a plugin is stored.
 pub const PLUGIN: &str = "plugin";
-/// The type of what is stored, in the words of the stock engine.
+/// The type URL of the payload, as the stock engine writes it.
 const PLUGIN_URL: &str = "types.docker.com/RuntimePlugin";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ pub struct RuntimePrivilege {
 }
 
 impl RuntimeSpec {
-    /// The plugin of a task that runs one; nothing for other kinds, whose payload is theirs alone.
+    /// Returns the plugin of a task, or `None` for other runtimes, whose payload is opaque.
     pub(super) fn of(spec: &GenericRuntimeSpec) -> Option<RuntimeSpec> {
         let payload = spec.payload.as_ref().filter(|_| spec.kind == PLUGIN)?;
         let plugin = PluginSpec::decode(payload.value.as_slice()).ok()?;

@@ -1,4 +1,4 @@
-//! What a container may do on its node.
+//! The privileges of a container.
 
 use prost::bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! CPU, memory and things of an operator's own naming: what nodes have, and what tasks need and may take.
+//! CPU, memory and generic resources: the capacity of nodes, and the reservations and limits of tasks.
 
 use serde::{Deserialize, Serialize};
 use skep_proto::swarmkit::{self, generic_resource::Resource};
@@ -42,7 +42,7 @@ pub struct Resources<'a> {
     pub generic_resources: Vec<GenericResource<'a>>,
 }
 
-/// One of the two.
+/// Exactly one field is set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct GenericResource<'a> {

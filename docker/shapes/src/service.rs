@@ -55,7 +55,7 @@ pub struct ServiceSpec<'a> {
     pub networks: Vec<NetworkAttachmentConfig<'a>>,
 }
 
-/// One of the four; none stands for one replica.
+/// At most one field is set. None means one replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct ServiceMode {
@@ -87,7 +87,7 @@ pub struct ReplicatedJob {
     pub total_completions: Option<u64>,
 }
 
-/// Spans of time are nanoseconds.
+/// Durations are in nanoseconds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct UpdateConfig<'a> {
@@ -227,7 +227,7 @@ impl<'a> From<&'a swarmkit::UpdateStatus> for UpdateStatus<'a> {
 impl TryFrom<ServiceSpec<'_>> for swarmkit::ServiceSpec {
     type Error = SpecError;
 
-    /// A name that is empty stays so.
+    /// An empty name stays empty.
     fn try_from(spec: ServiceSpec) -> Result<swarmkit::ServiceSpec, SpecError> {
         let is_plugin = spec.task_template.runtime == PLUGIN;
         if is_plugin && spec.task_template.plugin_spec.is_some() && spec.mode.replicated.is_some() {
@@ -237,7 +237,7 @@ impl TryFrom<ServiceSpec<'_>> for swarmkit::ServiceSpec {
         let update = spec.update_config.map(TryInto::try_into).transpose()?;
         let rollback = spec.rollback_config.map(TryInto::try_into).transpose()?;
         let endpoint = spec.endpoint_spec.map(TryInto::try_into).transpose()?;
-        // A plugin is one of its node.
+        // A plugin is installed once per node.
         let global = if is_plugin { Some(Empty {}) } else { spec.mode.global };
         Ok(swarmkit::ServiceSpec {
             annotations: Some(annotations(spec.name, spec.labels)),
@@ -295,7 +295,7 @@ impl TryFrom<UpdateConfig<'_>> for swarmkit::UpdateConfig {
             parallelism: config.parallelism,
             delay: Some(duration(config.delay)),
             failure_action: failure_action.into(),
-            // None stands for the default.
+            // An absent value means the default.
             monitor: (config.monitor != 0).then(|| duration(config.monitor)),
             max_failure_ratio: config.max_failure_ratio,
             order: order.into(),

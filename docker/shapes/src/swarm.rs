@@ -1,4 +1,4 @@
-//! The swarm as a whole, and what founds and joins one. Types with tokens or keys in them are not printed for debugging.
+//! The swarm, and the requests that initialize and join one. Types with tokens or keys do not implement `Debug`.
 
 use prost::bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ pub struct Swarm<'a> {
     pub join_tokens: JoinTokens<'a>,
 }
 
-/// The swarm without what lets others in.
+/// The swarm without its join tokens.
 #[derive(Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ClusterInfo<'a> {
@@ -96,7 +96,7 @@ pub struct CAConfig<'a> {
     pub node_cert_expiry: i64,
     #[serde(rename = "ExternalCAs", skip_serializing_if = "is_empty")]
     pub external_cas: Vec<ExternalCA<'a>>,
-    /// To bring in a root: neither the certificate nor its key is shown.
+    /// Imports a root CA. Neither the certificate nor its key is returned.
     #[serde(rename = "SigningCACert", skip_serializing)]
     pub signing_ca_cert: Text<'a>,
     #[serde(rename = "SigningCAKey", skip_serializing)]
@@ -130,7 +130,7 @@ pub struct EncryptionConfig {
     pub auto_lock_managers: bool,
 }
 
-/// What `POST /swarm/init` is sent.
+/// The body of `POST /swarm/init`.
 #[derive(Clone, Default, PartialEq, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct InitRequest<'a> {
@@ -146,7 +146,7 @@ pub struct InitRequest<'a> {
     pub subnet_size: u32,
 }
 
-/// What `POST /swarm/join` is sent.
+/// The body of `POST /swarm/join`.
 #[derive(Clone, Default, PartialEq, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct JoinRequest<'a> {
@@ -158,7 +158,7 @@ pub struct JoinRequest<'a> {
     pub availability: Text<'a>,
 }
 
-/// What `POST /swarm/unlock` is sent, and `GET /swarm/unlockkey` answers.
+/// The body of `POST /swarm/unlock`, and the response of `GET /swarm/unlockkey`.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct UnlockRequest<'a> {
@@ -179,7 +179,7 @@ impl<'a> From<&'a swarmkit::Cluster> for Swarm<'a> {
 impl<'a> From<&'a swarmkit::Cluster> for ClusterInfo<'a> {
     fn from(cluster: &'a swarmkit::Cluster) -> ClusterInfo<'a> {
         let root = cluster.root_ca.as_ref();
-        // Without a certificate that can be read there is nothing to say.
+        // The issuer stays empty if the certificate cannot be parsed.
         let issuer = root.and_then(|root| target_issuer(root).ok());
         let (subject, public_key) =
             issuer.map(|issuer| (issuer.subject, issuer.public_key)).unwrap_or_default();
@@ -311,7 +311,7 @@ impl CAConfig<'_> {
         set(&mut config.signing_ca_cert, bytes(self.signing_ca_cert));
         set(&mut config.signing_ca_key, bytes(self.signing_ca_key));
         config.force_rotate = self.force_rotate;
-        // The list is always whole: else none could be removed.
+        // The list always replaces the stored one. Otherwise no entry could be removed.
         config.external_cas =
             self.external_cas.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?;
         Ok(())
@@ -341,7 +341,7 @@ fn set<T: Default + PartialEq>(field: &mut T, new: T) {
     }
 }
 
-/// Nothing for zero, which stands for what was not given.
+/// Returns `None` for zero, which means unset.
 fn given(nanoseconds: i64) -> Option<skep_proto::prost_types::Duration> {
     (nanoseconds != 0).then(|| duration(nanoseconds))
 }

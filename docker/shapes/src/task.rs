@@ -8,7 +8,7 @@ use super::{
     Version, annotated, is_empty, time::Time, words,
 };
 
-/// `TaskShapes` makes those of a list.
+/// A task. For a list of tasks, use `TaskShapes`.
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Task<'a> {

@@ -1,4 +1,4 @@
-//! What each task of a service is to be.
+//! The task template of a service.
 
 use serde::{Deserialize, Serialize};
 use skep_proto::swarmkit::{
@@ -13,10 +13,10 @@ use super::{
 
 /// The runtime of a container.
 pub const CONTAINER: &str = "container";
-/// The runtime of what only attaches a container to a network.
+/// The runtime of a task that only attaches a container to a network.
 pub const ATTACHMENT: &str = "attachment";
 
-/// Has one of the first three.
+/// Exactly one of the first three fields is set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct TaskSpec<'a> {
@@ -37,7 +37,7 @@ pub struct TaskSpec<'a> {
     #[serde(skip_serializing_if = "is_empty")]
     pub log_driver: Option<Driver<'a>>,
     pub force_update: u64,
-    /// Said of the specs of services, and not of those of their tasks unless they are attachments.
+    /// Set in the specs of services. In the specs of tasks it is set only for attachments.
     #[serde(skip_serializing_if = "is_empty")]
     pub runtime: Text<'a>,
 }
@@ -49,7 +49,7 @@ pub struct NetworkAttachmentSpec<'a> {
     pub container_id: Text<'a>,
 }
 
-/// Spans of time are nanoseconds.
+/// Durations are in nanoseconds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct RestartPolicy<'a> {

@@ -1,10 +1,10 @@
-//! Times as Docker's JSON has them, and as people say them: "3 minutes ago".
+//! Times in Docker's JSON format, and relative times such as "3 minutes ago".
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use time::OffsetDateTime;
 use serde::{Serialize, Serializer};
 use skep_proto::prost_types::Timestamp;
+use time::OffsetDateTime;
 
 /// How long ago `then` was, by this machine's clock.
 pub fn ago(then: &Timestamp) -> String {
@@ -71,7 +71,7 @@ pub fn timestamp(seconds: i64) -> String {
     Timestamp { seconds, nanos: 0 }.to_string()
 }
 
-/// A span of time in its largest unit.
+/// Formats a duration in its largest unit.
 fn span(seconds: u64) -> String {
     const MINUTE: u64 = 60;
     const HOUR: u64 = 60 * MINUTE;

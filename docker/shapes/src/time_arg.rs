@@ -27,7 +27,7 @@ pub fn parse(text: &str) -> Result<TimeArg, String> {
 
 fn parse_in(text: &str, local: &TimeZone) -> Result<TimeArg, String> {
     let text = text.trim();
-    // Without a unit it is Unix time: 0 is the beginning, not now.
+    // A number without a unit is Unix time: 0 is the epoch, not now.
     if let Some(at) = unix(text) {
         return Ok(TimeArg::At(at));
     }

@@ -1,4 +1,4 @@
-//! The words for states, roles and the like.
+//! Docker's names for enum values such as states and roles.
 
 use skep_proto::swarmkit::{
     Node, NodeRole, TaskState,
@@ -15,7 +15,7 @@ use skep_proto::swarmkit::{
     update_status::UpdateState,
 };
 
-/// What the word stands for, of `all` that there is a word for.
+/// Returns the value in `all` that has this name.
 pub fn meaning<T: Copy, const N: usize>(
     word: &str,
     all: [T; N],
@@ -24,13 +24,13 @@ pub fn meaning<T: Copy, const N: usize>(
     all.into_iter().find(|one| word_of(*one) == word)
 }
 
-/// The first letter as a capital.
+/// Capitalizes the first letter.
 pub fn capitalized(word: &str) -> String {
     let mut letters = word.chars();
     letters.next().map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())
 }
 
-/// How a node is.
+/// The name of a node's state.
 pub fn node_state(node: &Node) -> &'static str {
     match node.status.as_ref().map(|s| s.state()).unwrap_or_default() {
         node_status::State::Unknown => "unknown",
@@ -40,12 +40,12 @@ pub fn node_state(node: &Node) -> &'static str {
     }
 }
 
-/// Whether a node takes work.
+/// The availability of a node.
 pub fn availability(node: &Node) -> &'static str {
     availability_word(node.spec.as_ref().map(|s| s.availability()).unwrap_or_default())
 }
 
-/// The word of an availability.
+/// The name of an availability.
 pub fn availability_word(availability: Availability) -> &'static str {
     match availability {
         Availability::Active => "active",
@@ -54,7 +54,7 @@ pub fn availability_word(availability: Availability) -> &'static str {
     }
 }
 
-/// The word of a role.
+/// The name of a role.
 pub fn role(role: NodeRole) -> &'static str {
     match role {
         NodeRole::Worker => "worker",
@@ -72,7 +72,7 @@ pub fn reachability(node: &Node) -> &'static str {
     }
 }
 
-/// The word of a task's state.
+/// The name of a task's state.
 pub fn task_state(state: TaskState) -> &'static str {
     match state {
         TaskState::New => "new",
@@ -92,7 +92,7 @@ pub fn task_state(state: TaskState) -> &'static str {
     }
 }
 
-/// The word for how far an update is, as Docker spells it.
+/// The name of an update's state.
 pub fn update_state(state: UpdateState) -> &'static str {
     match state {
         UpdateState::Unknown => "",
@@ -105,7 +105,7 @@ pub fn update_state(state: UpdateState) -> &'static str {
     }
 }
 
-/// The word for when a task that ended is replaced.
+/// The name of a restart condition.
 pub fn restart_condition(condition: RestartCondition) -> &'static str {
     match condition {
         RestartCondition::None => "none",
@@ -114,7 +114,7 @@ pub fn restart_condition(condition: RestartCondition) -> &'static str {
     }
 }
 
-/// The word for what an update does when tasks fail.
+/// The name of an update's failure action.
 pub fn failure_action(action: FailureAction) -> &'static str {
     match action {
         FailureAction::Pause => "pause",
@@ -123,7 +123,7 @@ pub fn failure_action(action: FailureAction) -> &'static str {
     }
 }
 
-/// The word for which of two tasks goes first in an update.
+/// The name of an update order.
 pub fn update_order(order: UpdateOrder) -> &'static str {
     match order {
         UpdateOrder::StopFirst => "stop-first",
@@ -131,7 +131,7 @@ pub fn update_order(order: UpdateOrder) -> &'static str {
     }
 }
 
-/// The word of a service's mode.
+/// The name of a service's mode.
 pub fn mode(mode: Option<&Mode>) -> &'static str {
     match mode {
         Some(Mode::Replicated(_)) | None => "replicated",
@@ -141,7 +141,7 @@ pub fn mode(mode: Option<&Mode>) -> &'static str {
     }
 }
 
-/// The word for how a service's name is resolved.
+/// The name of an endpoint's resolution mode.
 pub fn resolution_mode(mode: ResolutionMode) -> &'static str {
     match mode {
         ResolutionMode::Vip => "vip",
@@ -149,7 +149,7 @@ pub fn resolution_mode(mode: ResolutionMode) -> &'static str {
     }
 }
 
-/// The word of a port's protocol.
+/// The name of a port's protocol.
 pub fn protocol(protocol: Protocol) -> &'static str {
     match protocol {
         Protocol::Tcp => "tcp",
@@ -158,7 +158,7 @@ pub fn protocol(protocol: Protocol) -> &'static str {
     }
 }
 
-/// The word for where a port is published.
+/// The name of a port's publish mode.
 pub fn publish_mode(mode: PublishMode) -> &'static str {
     match mode {
         PublishMode::Ingress => "ingress",
@@ -166,7 +166,7 @@ pub fn publish_mode(mode: PublishMode) -> &'static str {
     }
 }
 
-/// The word for what is mounted.
+/// The name of a mount type.
 pub fn mount_type(kind: mount::Type) -> &'static str {
     match kind {
         mount::Type::Bind => "bind",
@@ -177,7 +177,7 @@ pub fn mount_type(kind: mount::Type) -> &'static str {
     }
 }
 
-/// The word for how a container is kept apart on Windows.
+/// The name of a Windows container's isolation mode.
 pub fn isolation(isolation: Isolation) -> &'static str {
     match isolation {
         Isolation::Default => "default",

@@ -21,7 +21,7 @@ pub fn routes() -> Router<Arc<Context>> {
     Router::new().route("/distribution/{*name}", get(inspect))
 }
 
-/// The engine of this machine asks the registry, if there is one: it may know a proxy or a mirror.
+/// Forwards the lookup to the paired engine, if there is one: its command line may name a proxy or a mirror.
 async fn inspect(
     State(context): State<Arc<Context>>,
     Path(name): Path<String>,
@@ -64,7 +64,7 @@ pub async fn with_digest(
     }
     let found = engine.ask(request).await?;
     let digest = found["Descriptor"]["digest"].as_str();
-    Ok(image.with_digest(digest.ok_or_else(|| engine.failed("it told no digest"))?))
+    Ok(image.with_digest(digest.ok_or_else(|| engine.failed("its response has no digest"))?))
 }
 
 impl From<RegistryError> for ApiError {

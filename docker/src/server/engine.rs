@@ -1,6 +1,6 @@
 //! Paired mode: the Docker Engine of this machine answers everything that is not about the swarm.
 //!
-//! Requests and answers are passed on as they are, with their streams, and with the hijacked connections of
+//! Requests and responses are forwarded unchanged, including their streams and the hijacked connections of
 //! `docker exec` and `docker attach`.
 
 use std::{
@@ -24,11 +24,11 @@ use tokio::{net::UnixStream, time::timeout};
 
 use super::{connection::Hijacked, error::ApiError, path, version::ApiVersion};
 
-/// The time that an engine on the same machine has to take a connection.
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
-/// The time that it has for an answer that becomes a part of ours.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
-/// The largest answer of that kind.
+/// The engine is on this machine, so it accepts connections quickly.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for a response that the server reads instead of forwarding it.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Maximum size of such a response.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// The Docker Engine of this machine.
@@ -48,11 +48,11 @@ impl Engine {
         &self.socket
     }
 
-    /// Passes a request on, and its answer back.
+    /// Forwards a request and returns the engine's response.
     pub async fn pass(&self, mut request: Request) -> Result<Response, ApiError> {
         // A request without a version gets the engine's newest one.
-        if let Some(&Asked(asked)) = request.extensions().get() {
-            let version = timeout(ANSWER_TIME_MAX, self.nearest_version(asked)).await;
+        if let Some(&RequestedVersion(asked)) = request.extensions().get() {
+            let version = timeout(RESPONSE_TIMEOUT, self.nearest_version(asked)).await;
             let versioned =
                 format!("/v{}{}", version.ok().flatten().unwrap_or(asked), request.uri().path());
             path::set(&mut request, &versioned)
@@ -82,17 +82,17 @@ impl Engine {
         Ok(response)
     }
 
-    /// The object that the engine answers to a path.
+    /// Gets a JSON object from the engine.
     pub async fn get_json(&self, path: &str) -> Result<Map<String, Value>, ApiError> {
         match self.ask(get(path)).await? {
             Value::Object(fields) => Ok(fields),
-            _ => Err(self.failed("its answer is no object")),
+            _ => Err(self.failed("its response is not a JSON object")),
         }
     }
 
-    /// Passes a request on, and reads the answer. An error of the engine stays as it is.
+    /// Forwards a request and parses the response. Errors of the engine are returned unchanged.
     pub async fn ask(&self, request: Request) -> Result<Value, ApiError> {
-        let answer = self.call(request, ANSWER_TIME_MAX).await?;
+        let answer = self.call(request, RESPONSE_TIMEOUT).await?;
         serde_json::from_slice(&answer).map_err(|error| self.failed(&error.to_string()))
     }
 
@@ -110,12 +110,12 @@ impl Engine {
             Err(ApiError::new(status, error["message"].as_str().unwrap_or_default()))
         };
         let answer = timeout(limit, answer).await;
-        answer.map_err(|_| self.failed("it does not answer"))?
+        answer.map_err(|_| self.failed("the request timed out"))?
     }
 
     /// The headers of the engine's answer to a ping.
     pub async fn ping(&self) -> Option<HeaderMap> {
-        let response = timeout(ANSWER_TIME_MAX, self.send(get("/_ping"))).await.ok()?.ok()?;
+        let response = timeout(RESPONSE_TIMEOUT, self.send(get("/_ping"))).await.ok()?.ok()?;
         Some(response.into_parts().0.headers)
     }
 
@@ -136,13 +136,13 @@ impl Engine {
     }
 
     async fn send(&self, request: Request) -> Result<Response, ApiError> {
-        let stream = timeout(CONNECT_TIME_MAX, UnixStream::connect(&self.socket)).await;
-        let stream = stream.map_err(|_| self.failed("it takes no connection"))?;
+        let stream = timeout(CONNECT_TIMEOUT, UnixStream::connect(&self.socket)).await;
+        let stream = stream.map_err(|_| self.failed("the connection timed out"))?;
         let stream = stream.map_err(|error| self.failed(&error.to_string()))?;
         exchange(stream, request).await.map_err(|error| self.failed(&error.to_string()))
     }
 
-    /// It cannot be asked.
+    /// The error for an engine that cannot be reached.
     pub fn failed(&self, why: &str) -> ApiError {
         let text = format!(
             "Cannot connect to the Docker Engine of this machine at unix://{}: {why}. Is it running?",
@@ -180,9 +180,12 @@ fn hijacks(request: &Request) -> bool {
 
 /// The version that a client put before the path.
 #[derive(Clone, Copy, Debug)]
-pub struct Asked(pub ApiVersion);
+pub struct RequestedVersion(pub ApiVersion);
 
-/// A request for a path.
+#[deprecated(note = "renamed to `RequestedVersion`")]
+pub use RequestedVersion as Asked;
+
+/// Builds a GET request.
 pub fn get(path: &str) -> Request {
     let mut request = Request::new(Body::empty());
     if let Ok(uri) = path.parse() {
@@ -191,7 +194,7 @@ pub fn get(path: &str) -> Request {
     request
 }
 
-/// A request that sends an object to a path.
+/// Builds a POST request with a JSON body.
 pub fn post(path: &str, body: &Value) -> Request {
     let mut request = get(path).map(|_| Body::from(body.to_string()));
     *request.method_mut() = Method::POST;

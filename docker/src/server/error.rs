@@ -22,7 +22,7 @@ struct Body<'e> {
 }
 
 impl ApiError {
-    /// With a status of its own.
+    /// Creates an error with this HTTP status.
     pub fn new(status: StatusCode, message: impl Into<String>) -> ApiError {
         ApiError { status, message: message.into() }
     }
@@ -32,22 +32,22 @@ impl ApiError {
         self.status
     }
 
-    /// The request makes no sense.
+    /// An invalid request (400).
     pub fn bad_request(message: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::BAD_REQUEST, message)
     }
 
-    /// The request makes no sense either, but the stock engine has no status for it and answers 500.
+    /// An invalid request that the stock engine does not classify, and answers with 500.
     pub fn unclassified(message: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, message)
     }
 
-    /// There is no such thing.
+    /// The object does not exist (404).
     pub fn not_found(message: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::NOT_FOUND, message)
     }
 
-    /// The daemon is in a state in which it cannot answer.
+    /// The daemon cannot serve the request in its current state.
     pub fn unavailable(message: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }

@@ -1,4 +1,4 @@
-//! Finds the object that a client names: by its id, its name, or a part of its id that no other begins with.
+//! Finds an object by its ID, its name, or a unique prefix of its ID.
 
 use skep_proto::swarmkit::{self, Config, Network, Node, Secret, Service, Task};
 use tonic::{Code, Status};
@@ -6,12 +6,12 @@ use tonic::{Code, Status};
 use super::error::ApiError;
 use crate::{backend::Swarm, machines};
 
-/// A kind of object that clients name.
+/// A kind of object that can be found by ID or name.
 pub trait Named: Sized {
-    /// What clients call it.
+    /// The name of the kind in error messages.
     const NOUN: &'static str;
 
-    /// The object of this id.
+    /// Returns the object with this ID.
     async fn get(swarm: &mut Swarm, id: &str) -> Result<Option<Self>, Status>;
     /// The objects with one of these names, or whose ids begin with one of these texts.
     async fn select(
@@ -89,7 +89,7 @@ pub async fn find<T: Named>(swarm: &mut Swarm, given: &str) -> Result<T, ApiErro
     match T::get(swarm, given).await {
         Ok(Some(object)) => return Ok(object),
         Ok(None) => {}
-        // What can be no id is refused as an invalid argument.
+        // A malformed ID is rejected as an invalid argument.
         Err(status) if matches!(status.code(), Code::NotFound | Code::InvalidArgument) => {}
         Err(status) => return Err(status.into()),
     }

@@ -1,11 +1,11 @@
-//! The headers that every answer has, by which clients know the server.
+//! The headers of every response, which identify the server.
 
 use axum::response::Response;
 use http::{HeaderName, HeaderValue, header::SERVER};
 
 use super::version::{ApiVersion, NEWEST};
 
-/// Adds those that are missing: an engine's answer keeps its own, except for a version that this server would refuse.
+/// Adds the missing headers. An engine's response keeps its own, except for an API version that this server rejects.
 pub fn add(response: &mut Response) {
     if ApiVersion::in_headers(response.headers()).is_none_or(|version| version > NEWEST) {
         response.headers_mut().remove("api-version");

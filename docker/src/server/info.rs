@@ -1,4 +1,4 @@
-//! `docker info`: this machine, and what it is in its swarm. It answers in every state.
+//! `docker info`: this machine and its swarm state. It works in every state.
 
 use std::{
     fs,
@@ -32,8 +32,8 @@ use crate::{
     shapes::ClusterInfo,
 };
 
-/// The time that the leader has for warnings, which are only an addition.
-const WARNINGS_TIME_MAX: Duration = Duration::from_secs(1);
+/// Warnings are optional, so a slow leader must not delay the response.
+const WARNINGS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Answers for the machine; in paired mode its engine does, and only the part of the swarm is ours.
 pub async fn info(State(context): State<Arc<Context>>) -> Result<Response, ApiError> {
@@ -64,12 +64,12 @@ pub async fn info(State(context): State<Arc<Context>>) -> Result<Response, ApiEr
 /// Warnings about networks that are nearly full. There are none if the leader cannot be asked, or is a stock manager.
 async fn full_networks(backend: &Backend) -> Vec<String> {
     let mut request = Request::new(NetworkShortagesRequest {});
-    request.set_timeout(WARNINGS_TIME_MAX);
+    request.set_timeout(WARNINGS_TIMEOUT);
     let answer = backend.networks().shortages(request).await;
     answer.map(|answer| answer.into_inner().warnings).unwrap_or_default()
 }
 
-/// What this node is in its swarm. What cannot be had is left out, and the error says why.
+/// Returns the `Swarm` section. Unavailable fields are omitted, and its error field says why.
 async fn swarm(backend: &Backend, status: &GetStatusResponse) -> Value {
     let local = match status.state() {
         DaemonState::Active => "active",
@@ -83,7 +83,7 @@ async fn swarm(backend: &Backend, status: &GetStatusResponse) -> Value {
         .iter()
         .map(|manager| json!({ "NodeID": manager.node_id, "Addr": manager.addr }))
         .collect();
-    // Outside of a swarm nobody knows this node by an address.
+    // A node outside a swarm has no advertised address.
     let is_member = status.state() != DaemonState::Inactive;
     let addr = status.advertise_addr.rsplit_once(':').filter(|_| is_member);
     let host = addr.map_or("", |(host, _)| host);
@@ -158,7 +158,7 @@ fn machine(status: &GetStatusResponse) -> Map<String, Value> {
     [machine, without_engine()].into_iter().flat_map(fields).collect()
 }
 
-/// What an engine would say of its containers. Clients expect every field.
+/// Empty values for the engine's fields, because clients expect all of them.
 fn without_engine() -> Value {
     json!({
         "Containers": 0,

@@ -18,24 +18,24 @@ use tokio::{
 use super::{error::ApiError, reply::Json};
 use crate::backend::ANSWER_TIME_MAX;
 
-/// Objects that are written at once. Thousands take so long that the heartbeats of workers would wait for the thread.
+/// The longest list that is serialized on an async thread. Thousands of objects would delay the heartbeats of workers.
 const SHORT_LIST_MAX: usize = 200;
 
-/// Lists of all tasks at a time. Each takes kilobytes for a task, also on a manager that only passes it on.
-const TURNS: usize = 2;
+/// Maximum number of concurrent lists of all tasks. Each needs kilobytes per task, also on a manager that only forwards it.
+const PERMITS: usize = 2;
 
-/// The turns of those who ask for all tasks.
-pub struct Turns(Arc<Semaphore>);
+/// Limits the number of concurrent lists of all tasks.
+pub struct Permits(Arc<Semaphore>);
 
-impl Turns {
-    pub fn new() -> Turns {
-        Turns(Arc::new(Semaphore::new(TURNS)))
+impl Permits {
+    pub fn new() -> Permits {
+        Permits(Arc::new(Semaphore::new(PERMITS)))
     }
 
-    /// Waits for a turn.
+    /// Waits for a permit.
     pub async fn take(&self) -> Result<OwnedSemaphorePermit, ApiError> {
-        let turn = timeout(ANSWER_TIME_MAX, self.0.clone().acquire_owned()).await;
-        turn.ok().and_then(Result::ok).ok_or_else(|| {
+        let permit = timeout(ANSWER_TIME_MAX, self.0.clone().acquire_owned()).await;
+        permit.ok().and_then(Result::ok).ok_or_else(|| {
             let text =
                 "too many clients ask for all tasks; try again, or filter by service or node";
             ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text)
@@ -43,15 +43,15 @@ impl Turns {
     }
 }
 
-/// Answers with what `write` makes of a manager's objects.
+/// Responds with the objects, serialized by `write`.
 pub async fn answer<T: Send + 'static>(
     found: tonic::Response<Vec<T>>,
     write: impl FnOnce(&[T]) -> Response + Send + 'static,
 ) -> Result<Response, ApiError> {
-    let (_, objects, turn) = found.into_parts();
+    let (_, objects, permit) = found.into_parts();
     let is_short = objects.len() <= SHORT_LIST_MAX;
     // A manager in this process counts the list until its extensions are dropped.
-    let write = move || write(&objects).map(|body| Body::new(ExpiringBody::new(body, turn)));
+    let write = move || write(&objects).map(|body| Body::new(ExpiringBody::new(body, permit)));
     if is_short {
         return Ok(write());
     }
@@ -79,26 +79,26 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_without_a_turn_is_told_to_try_again() {
-        let turns = Turns::new();
-        let taken = futures::future::join_all((0..TURNS).map(|_| turns.take())).await;
-        let refusal = turns.take().await.unwrap_err().into_response();
+    async fn a_client_without_a_permit_is_told_to_try_again() {
+        let permits = Permits::new();
+        let taken = futures::future::join_all((0..PERMITS).map(|_| permits.take())).await;
+        let refusal = permits.take().await.unwrap_err().into_response();
         assert_eq!(refusal.status(), StatusCode::SERVICE_UNAVAILABLE);
         drop(taken);
-        assert!(turns.take().await.is_ok());
+        assert!(permits.take().await.is_ok());
     }
 
     #[tokio::test]
     async fn a_long_list_counts_for_the_manager_until_its_body_is_dropped() {
-        let (numbers, turn) = (Vec::from_iter(0..=SHORT_LIST_MAX), Arc::new(()));
+        let (numbers, permit) = (Vec::from_iter(0..=SHORT_LIST_MAX), Arc::new(()));
         let mut found = tonic::Response::new(numbers.clone());
-        found.extensions_mut().insert(turn.clone());
+        found.extensions_mut().insert(permit.clone());
         let response = answer(found, |numbers| json(numbers.iter())).await.unwrap();
         let mut body = response.into_body();
         let text = body.frame().await.unwrap().unwrap().into_data().unwrap();
         assert_eq!(serde_json::from_slice::<Vec<usize>>(&text).unwrap(), numbers);
-        assert_eq!(Arc::strong_count(&turn), 2);
+        assert_eq!(Arc::strong_count(&permit), 2);
         drop(body);
-        assert_eq!(Arc::strong_count(&turn), 1);
+        assert_eq!(Arc::strong_count(&permit), 1);
     }
 }

@@ -1,5 +1,5 @@
-//! Containers, images and volumes: things of one engine. Without one, lists are empty and nothing is found, so that
-//! dashboards and `docker inspect` go on; what would make something says where to go.
+//! Containers, images and volumes, which belong to one engine. Without an engine, lists are empty and nothing is found, so
+//! that dashboards and `docker inspect` keep working. Other requests fail with an error that says what to do.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::{Context, error::ApiError, reply::Json};
 pub const NO_ENGINE: &str = "this is the control plane of a swarm: containers and images belong to the Docker Engine of a \
     node. Ask that one, as in docker -H ssh://NODE, or start skepd with --engine unix:///var/run/docker.sock";
 
-/// Answers what no other handler does.
+/// Handles the requests that match no other route.
 pub async fn answer(
     State(context): State<Arc<Context>>,
     request: Request,

@@ -1,4 +1,4 @@
-//! The logs of services and tasks, in frames that tell standard output from standard error.
+//! The logs of services and tasks, in frames that separate standard output from standard error.
 
 use std::{fmt::Write as _, sync::Arc};
 
@@ -24,9 +24,9 @@ use crate::{log_stream::LogStream, shapes::time::timestamp};
 
 const STDOUT: u8 = 1;
 const STDERR: u8 = 2;
-/// A text of the server, which ends the stream.
+/// An error message from the server, which ends the stream.
 const SYSTEM_ERROR: u8 = 3;
-/// What stands as it is in the details of a line.
+/// The characters that are not escaped in the details of a line.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
 pub fn routes() -> Router<Arc<Context>> {
@@ -115,7 +115,7 @@ fn logs(
     Ok(response)
 }
 
-/// The wire counts from the end by negative numbers, one further: -1 is no line, -2 the last one; 0 is all.
+/// The protocol counts from the end with negative numbers: -1 is no line, -2 is the last line, and 0 is all lines.
 fn tail(text: &str) -> i64 {
     match text.parse::<i64>() {
         Ok(count) if count >= 0 => -count - 1,
@@ -123,7 +123,7 @@ fn tail(text: &str) -> i64 {
     }
 }
 
-/// What clients asked to see of a line.
+/// The format of log lines that the client requested.
 #[derive(Clone, Copy)]
 struct Format {
     timestamps: bool,
@@ -136,7 +136,7 @@ impl Format {
     fn write(self, message: &LogMessage, to: &mut Vec<u8>) {
         let mut line = String::new();
         if let (true, Some(at)) = (self.timestamps, &message.timestamp) {
-            // Always with nine digits, so that lines stand below each other.
+            // Always nine digits, so that lines align.
             let seconds = timestamp(at.seconds);
             line = format!("{}.{:09}Z ", seconds.trim_end_matches('Z'), at.nanos);
         }

@@ -5,7 +5,6 @@
 //! `local`, and from there to the `engine` of this machine if there is one.
 
 mod body;
-mod configs;
 mod connection;
 mod distribution;
 pub mod engine;
@@ -23,10 +22,10 @@ mod networks;
 mod nodes;
 mod parameters;
 mod path;
+mod payloads;
 mod pull;
 mod read_ahead;
 mod reply;
-mod secrets;
 mod serve;
 mod services;
 mod state;
@@ -55,11 +54,11 @@ pub use skep_listener::{serve_with, tls};
 use self::{engine::Engine, error::ApiError};
 use crate::backend::{Backend, Swarm};
 
-/// What all handlers share.
+/// The state that all handlers share.
 struct Context {
     backend: Backend,
     engine: Option<Engine>,
-    all_tasks: list::Turns,
+    all_tasks: list::Permits,
 }
 
 impl Context {
@@ -80,18 +79,17 @@ impl Server {
     /// Answers with the services of `backend`, and with the engine behind a socket where the swarm is not concerned.
     pub fn new(backend: Backend, engine: Option<&Path>) -> Server {
         let engine = engine.map(Engine::new);
-        let context = Arc::new(Context { backend, engine, all_tasks: list::Turns::new() });
+        let context = Arc::new(Context { backend, engine, all_tasks: list::Permits::new() });
         let router = Router::new()
             .route("/_ping", get(system::ping).head(system::ping))
             .route("/events", get(events::events))
             .route("/info", get(info::info))
             .route("/version", get(system::version))
-            .merge(configs::routes())
             .merge(distribution::routes())
             .merge(logs::routes())
             .merge(networks::routes())
             .merge(nodes::routes())
-            .merge(secrets::routes())
+            .merge(payloads::routes())
             .merge(services::routes())
             .merge(swarm::routes())
             .merge(tasks::routes())
@@ -101,7 +99,7 @@ impl Server {
         Server { context, router }
     }
 
-    /// Answers one request. Errors are answers too.
+    /// Handles one request. Errors become responses.
     pub async fn answer(self, mut request: Request) -> Result<Response, Infallible> {
         let moved = path::take(&mut request).and_then(|moved| match moved {
             None => version::take(&mut request).map(|()| None),

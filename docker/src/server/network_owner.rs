@@ -12,7 +12,7 @@ use crate::shapes::NetworkCreate;
 /// Built-in drivers whose networks exist on one machine. No name means a bridge.
 const LOCAL_DRIVERS: [&str; 6] = ["", "bridge", "host", "null", "macvlan", "ipvlan"];
 
-/// Who stores a network.
+/// The owner of a network: the engine or the swarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
     Engine,

@@ -1,7 +1,7 @@
 //! `/networks`: those of the swarm, and in paired mode those of the engine too.
 //!
-//! As in the stock engine, a network that both know is the engine's where one is asked for, since the engine knows its
-//! containers and peers, and the swarm's in lists.
+//! As in the stock engine, a network that both know is inspected in the engine, which knows its containers and peers, and
+//! is listed from the swarm.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -19,7 +19,7 @@ use skep_proto::swarmkit;
 
 use super::{
     Context,
-    body::Sent,
+    body::RequestBody,
     engine::{self, Engine},
     error::ApiError,
     find::find,
@@ -125,7 +125,7 @@ async fn inspect(
 async fn create(
     State(context): State<Arc<Context>>,
     parts: Parts,
-    Sent(body): Sent,
+    RequestBody(body): RequestBody,
 ) -> Result<Response, ApiError> {
     let mut asked: NetworkCreate = json::read(&body)?;
     if asked.name.trim().is_empty() {
@@ -139,7 +139,7 @@ async fn create(
         if let Ok(mut swarm) = lookup(&context).await
             && swarm_networks::has(&mut swarm, &asked.name).await?
         {
-            return Err(swarm_networks::taken(&asked.name));
+            return Err(swarm_networks::name_conflict(&asked.name));
         }
         return engine.pass(Request::from_parts(parts, Body::from(body))).await;
     }
@@ -147,12 +147,12 @@ async fn create(
         asked.labels.to_mut().insert(LOCAL_PLUGIN_LABEL.to_owned(), String::new());
     }
     let mut swarm = context.swarm().await?;
-    // Of the swarm's networks only the manager knows which there are: the engine may still have one that was removed.
+    // Only the manager knows which swarm networks exist: the engine may still have one that was removed.
     let is_taken = |network: Value| network["Name"] == *asked.name && network["Scope"] == "local";
     if let Some(engine) = &context.engine
         && named(engine, &asked.name).await.is_some_and(is_taken)
     {
-        return Err(swarm_networks::taken(&asked.name));
+        return Err(swarm_networks::name_conflict(&asked.name));
     }
     let id = swarm_networks::create(&mut swarm, asked).await?;
     Ok((StatusCode::CREATED, Json(json!({ "Id": id, "Warning": "" }))).into_response())
@@ -184,7 +184,7 @@ async fn named(engine: &Engine, given: &str) -> Option<Value> {
     engine.ask(engine::get(&format!("/networks/{path}"))).await.ok()
 }
 
-/// Removes the networks that nobody uses, and names them.
+/// Removes unused networks and returns their names.
 async fn prune(
     State(context): State<Arc<Context>>,
     parameters: Parameters,

@@ -14,8 +14,8 @@ use skep_proto::swarmkit::{
 };
 
 use super::{
-    Context, body::Sent, error::ApiError, find::find, list, parameters::Parameters, reply::Json,
-    version::ApiVersion,
+    Context, body::RequestBody, error::ApiError, find::find, list, parameters::Parameters,
+    reply::Json, version::ApiVersion,
 };
 use crate::{
     json, machines,
@@ -78,7 +78,7 @@ async fn update(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
     parameters: Parameters,
-    Sent(body): Sent,
+    RequestBody(body): RequestBody,
 ) -> Result<(), ApiError> {
     let spec: NodeSpec = json::read(&body)?;
     let version = parameters.version("node")?;

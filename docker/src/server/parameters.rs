@@ -1,4 +1,4 @@
-//! The parameters behind the question mark, with the forms that Docker's clients give them.
+//! Query parameters, in the formats that Docker's clients send.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +41,7 @@ impl Parameters {
         self.0.get(name).map_or("", String::as_str)
     }
 
-    /// Whether an option is on. Any word but those for "no" turns it on, as in the stock engine.
+    /// Parses a boolean leniently. As in the stock engine, anything but a word for false is true.
     pub fn flag(&self, name: &str) -> bool {
         !matches!(
             self.get(name).trim().to_ascii_lowercase().as_str(),
@@ -49,7 +49,7 @@ impl Parameters {
         )
     }
 
-    /// Whether an option is on that takes only the words for yes and no that Go knows.
+    /// Parses a boolean strictly, like Go's `strconv.ParseBool`.
     pub fn switch(&self, name: &str) -> Result<bool, ApiError> {
         match self.get(name) {
             "" | "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
@@ -70,7 +70,7 @@ impl Parameters {
         })
     }
 
-    /// The filters, whatever their names.
+    /// Parses the filters without checking their names.
     pub fn any_filters(&self) -> Result<Filters, ApiError> {
         Filters::parse(self.get("filters"))
     }
@@ -85,16 +85,16 @@ impl Parameters {
     }
 }
 
-/// What a list is narrowed to: by name, the values of which one has to fit.
+/// The filters of a list. For each filter name, one of its values must match.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Filters(BTreeMap<String, BTreeSet<String>>);
 
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Values {
-    /// As the Docker CLI sends them.
+    /// The format of Docker's CLI.
     Set(BTreeMap<String, bool>),
-    /// As older clients do.
+    /// The format of older clients.
     List(Vec<String>),
 }
 
@@ -137,7 +137,7 @@ impl Filters {
         })
     }
 
-    /// The values for a name that are words for numbers, in any letter case. Empty ones are ignored.
+    /// Parses the values of a filter as enum names, ignoring case. Empty values are skipped.
     pub fn words<T: Into<i32>>(
         &self,
         name: &str,

@@ -1,5 +1,5 @@
-//! Reads paths as the stock engine does: `%2F` separates like `/`, and a path with empty parts or dots is redirected to the
-//! one that it means, as for clients that add `/info` to an address with a slash at its end.
+//! Normalizes paths as the stock engine does: `%2F` separates like `/`, and a path with empty segments or dots is redirected
+//! to its canonical form. This happens when a client appends `/info` to an address that ends with a slash.
 
 use axum::extract::Request;
 use http::{
@@ -10,19 +10,19 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 
 use super::error::ApiError;
 
-/// What is encoded in a part of a path.
+/// The characters that are percent-encoded in a path segment.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// Gives the request the path that it means, and the address if the client has to ask there.
+/// Normalizes the path of the request. Returns the location if the client must be redirected.
 pub fn take(request: &mut Request) -> Result<Option<HeaderValue>, ApiError> {
     let path = request.uri().path();
     if !["%", "//", "/."].iter().any(|text| path.contains(text)) {
         return Ok(None);
     }
-    if !is_encoded_well(path) {
+    if !has_valid_escapes(path) {
         return Err(ApiError::bad_request(format!("invalid path {path:?}: write % as %25")));
     }
-    // Bytes that are no text are in no name.
+    // No name contains invalid UTF-8, so lossy decoding is harmless.
     let decoded = percent_decode_str(path).decode_utf8_lossy();
     let cleaned = clean(&decoded);
     let is_clean = cleaned == decoded;
@@ -49,13 +49,13 @@ pub fn set(request: &mut Request, path: &str) -> Result<(), InvalidUri> {
 }
 
 /// Whether two digits follow each `%`.
-fn is_encoded_well(path: &str) -> bool {
+fn has_valid_escapes(path: &str) -> bool {
     path.split('%').skip(1).all(|rest| {
         rest.as_bytes().get(..2).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
     })
 }
 
-/// The path without empty parts and dots. A slash at its end stays.
+/// Removes empty segments and dots, and keeps a trailing slash.
 fn clean(path: &str) -> String {
     let mut parts = Vec::new();
     for part in path.split('/') {

@@ -16,7 +16,7 @@ pub fn options(headers: &HeaderMap) -> Option<PullOptions> {
     (!auth.is_empty()).then(|| PullOptions { registry_auth: auth.to_owned() })
 }
 
-/// The credentials of the spec that an update names, the present one or the one before. They are shown to nobody, so a
+/// Returns the credentials of the current or the previous spec, as the update requests. The API never returns them, so a
 /// client cannot send them back.
 pub fn kept_options(service: &Service, from: &str) -> Result<Option<PullOptions>, ApiError> {
     let spec = match from {
@@ -33,7 +33,7 @@ pub fn kept_options(service: &Service, from: &str) -> Result<Option<PullOptions>
     }
 }
 
-/// Writes the credentials into a task, and for old clients the digest of its image. Gives a warning if there is none.
+/// Sets the credentials of a task, and for old clients the digest of its image. Returns a warning if the lookup fails.
 pub async fn prepare(
     context: &Context,
     version: ApiVersion,
@@ -52,7 +52,7 @@ pub async fn prepare(
             None
         }
         Err(error) => Some([format!(
-            "image {} has no digest, so that nodes may run different versions of it: {error}",
+            "image {} has no digest, so nodes may run different versions of it: {error}",
             container.image
         )]),
     }

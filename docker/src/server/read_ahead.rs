@@ -1,7 +1,7 @@
-//! Lets a client read events slowly.
+//! Buffers events for slow clients.
 //!
-//! An event is small as a line, but in the manager's memory it is an object before and after a change. So lines are made as
-//! events come, and wait for the client. One that stands still while many wait is given up.
+//! A formatted event is small, but in the manager's memory it holds an object before and after a change. So events are
+//! formatted as they arrive, and queued. A client that stalls while the queue is full is disconnected.
 
 use std::{pin::pin, time::Duration};
 
@@ -12,16 +12,16 @@ use tokio::{
     task::JoinHandle,
 };
 
-/// Lines that wait for a client. A line has some hundred bytes.
-const WAITING_MAX: usize = 4096;
-/// The time that a client may stand still while so many wait.
-const STILL_TIME_MAX: Duration = Duration::from_secs(60);
+/// Maximum number of queued lines. A line has a few hundred bytes.
+const QUEUED_MAX: usize = 4096;
+/// How long a client may stall while the queue is full.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Reads lines as fast as they come, and returns them as they are taken. An error is the last item.
+/// Reads lines as they arrive, and queues them for the client. An error is the last item.
 pub fn read_ahead(
     lines: impl Stream<Item = Result<Bytes, axum::Error>> + Send + 'static,
 ) -> impl Stream<Item = Result<Bytes, axum::Error>> + Send + 'static {
-    let (queue, waiting) = mpsc::channel(WAITING_MAX);
+    let (queue, waiting) = mpsc::channel(QUEUED_MAX);
     let reading = tokio::spawn(read(lines, queue));
     stream::unfold(Some((waiting, reading)), |state| async {
         let (mut waiting, reading) = state?;
@@ -32,7 +32,7 @@ pub fn read_ahead(
     })
 }
 
-/// Ends with the lines, or when nobody takes them any more.
+/// Runs until the lines end or the client disconnects.
 async fn read(
     lines: impl Stream<Item = Result<Bytes, axum::Error>>,
     queue: Sender<Bytes>,
@@ -44,9 +44,9 @@ async fn read(
             () = queue.closed() => None,
         };
         let Some(line) = line else { return Ok(()) };
-        if let Err(SendTimeoutError::Timeout(_)) = queue.send_timeout(line?, STILL_TIME_MAX).await {
+        if let Err(SendTimeoutError::Timeout(_)) = queue.send_timeout(line?, STALL_TIMEOUT).await {
             return Err(axum::Error::new(format!(
-                "the client read nothing for {STILL_TIME_MAX:?}, and {WAITING_MAX} events wait for it"
+                "the client read nothing for {STALL_TIMEOUT:?}, and {QUEUED_MAX} events are queued"
             )));
         }
     }
@@ -69,17 +69,17 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_reader_gets_every_line_and_the_error_at_the_end() {
         let failed = stream::once(async { Err(axum::Error::new("gone")) });
-        let read: Vec<_> = read_ahead(lines(2 * WAITING_MAX).chain(failed)).collect().await;
-        assert_eq!(read.len(), 2 * WAITING_MAX + 1);
-        assert_eq!(read[WAITING_MAX].as_ref().unwrap(), &WAITING_MAX.to_string());
+        let read: Vec<_> = read_ahead(lines(2 * QUEUED_MAX).chain(failed)).collect().await;
+        assert_eq!(read.len(), 2 * QUEUED_MAX + 1);
+        assert_eq!(read[QUEUED_MAX].as_ref().unwrap(), &QUEUED_MAX.to_string());
         assert_eq!(read.last().unwrap().as_ref().unwrap_err().to_string(), "gone");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_reader_that_stands_still_is_given_up() {
         let start = Instant::now();
-        let mut read = pin!(read_ahead(lines(2 * WAITING_MAX)));
-        tokio::time::sleep(2 * STILL_TIME_MAX).await;
+        let mut read = pin!(read_ahead(lines(2 * QUEUED_MAX)));
+        tokio::time::sleep(2 * STALL_TIMEOUT).await;
         let mut count = 0;
         let error = loop {
             match read.next().await.unwrap() {
@@ -87,9 +87,9 @@ mod tests {
                 Err(error) => break error,
             }
         };
-        assert_eq!(count, WAITING_MAX);
+        assert_eq!(count, QUEUED_MAX);
         assert!(error.to_string().starts_with("the client read nothing for 60s"), "{error}");
-        assert_eq!(start.elapsed(), 2 * STILL_TIME_MAX);
+        assert_eq!(start.elapsed(), 2 * STALL_TIMEOUT);
         assert!(read.next().await.is_none());
     }
 }

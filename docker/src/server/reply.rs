@@ -1,4 +1,4 @@
-//! JSON answers, as Go writes them: with a line end.
+//! JSON responses. Like Go's, they end with a newline.
 
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header::CONTENT_TYPE};
@@ -11,7 +11,7 @@ impl<T: Serialize> IntoResponse for Json<T> {
     fn into_response(self) -> Response {
         let mut body = Vec::with_capacity(1024);
         if let Err(error) = serde_json::to_writer(&mut body, &self.0) {
-            // Only maps with keys that are no strings fail, and the shapes have none.
+            // Serialization fails only for maps with non-string keys, and the shapes have none.
             return (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response();
         }
         body.push(b'\n');

@@ -1,4 +1,4 @@
-//! `/services`: what is to run.
+//! The `/services` endpoints.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -22,8 +22,8 @@ use skep_proto::{
 use tonic::{Code, Status};
 
 use super::{
-    Context, body::Sent, error::ApiError, find::find, list, names, parameters::Parameters, pull,
-    reply::Json, swarm_networks, version::ApiVersion,
+    Context, body::RequestBody, error::ApiError, find::find, list, names, parameters::Parameters,
+    pull, reply::Json, swarm_networks, version::ApiVersion,
 };
 use crate::{
     backend::Swarm,
@@ -32,7 +32,7 @@ use crate::{
 };
 
 const FILTERS: [&str; 5] = ["id", "name", "label", "mode", "runtime"];
-/// Random names that are tried until one is free.
+/// Maximum number of attempts to find an unused random name.
 const NAMES_MAX: u32 = 10;
 
 pub fn routes() -> Router<Arc<Context>> {
@@ -59,7 +59,7 @@ async fn list(
         ..Default::default()
     };
     let request = ListServicesRequest { filters: Some(asked) };
-    // Gives up its turn among the long lists: the statuses may need one.
+    // Release the permit for long lists, because the statuses may need one.
     let mut found = swarm.list_services(request).await?.into_inner().services;
     let modes = filters.values("mode");
     if !modes.is_empty() {
@@ -93,7 +93,7 @@ async fn statuses(
     let shape = |(service, status): (&swarmkit::Service, Counts)| {
         let mode = service.spec.as_ref().and_then(|spec| spec.mode.as_ref());
         let desired_tasks = match mode {
-            // Clients add what is done to what is left.
+            // Clients add the completed tasks to the remaining ones.
             Some(Mode::GlobalJob(_)) => status.desired_tasks.saturating_sub(status.completed_tasks),
             _ => status.desired_tasks,
         };
@@ -128,7 +128,7 @@ async fn create(
     State(context): State<Arc<Context>>,
     Extension(version): Extension<ApiVersion>,
     headers: HeaderMap,
-    Sent(body): Sent,
+    RequestBody(body): RequestBody,
 ) -> Result<Response, ApiError> {
     let mut asked = read_spec(&body, version)?;
     let mut swarm = context.swarm().await?;
@@ -156,7 +156,7 @@ async fn create_with_spec(
     Ok(swarm.create_service(request).await?.into_inner().service.unwrap_or_default())
 }
 
-/// Creates a service that the client gave no name, as the stock engine does.
+/// Creates a service with a random name, as the stock engine does when the client sends none.
 async fn create_with_random_name(
     swarm: &mut Swarm,
     mut spec: swarmkit::ServiceSpec,
@@ -185,7 +185,7 @@ async fn update(
     Extension(api): Extension<ApiVersion>,
     parameters: Parameters,
     headers: HeaderMap,
-    Sent(body): Sent,
+    RequestBody(body): RequestBody,
 ) -> Result<Response, ApiError> {
     let mut asked = read_spec(&body, api)?;
     if asked.name.is_empty() {

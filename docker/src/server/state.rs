@@ -1,4 +1,4 @@
-//! What this node is in its swarm, and what clients are told when it is no manager.
+//! The swarm state of this node, and the errors for clients when it is not a manager.
 
 use skep_proto::skep::{DaemonState, GetStatusRequest, GetStatusResponse};
 
@@ -13,7 +13,7 @@ const WORKER: &str = "This node is not a swarm manager. Worker nodes can't be us
 const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"docker swarm \
     unlock\" to unlock it.";
 
-/// What the daemon is at the moment. It answers in every state.
+/// Returns the daemon's status. It is available in every state.
 pub async fn status(backend: &Backend) -> Result<GetStatusResponse, ApiError> {
     Ok(backend.daemon().get_status(GetStatusRequest {}).await?.into_inner())
 }

@@ -1,4 +1,4 @@
-//! `/swarm`: the swarm as a whole, and this node's way into it and out of it.
+//! `/swarm`: inspect, update, initialize, join, leave and unlock.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,7 +21,7 @@ use tonic::Code;
 
 use super::{
     Context,
-    body::Sent,
+    body::RequestBody,
     error::ApiError,
     parameters::Parameters,
     reply::Json,
@@ -36,9 +36,9 @@ use crate::{
 const ALREADY_IN_SWARM: &str = "This node is already part of a swarm. Use \"docker swarm leave\" to leave this swarm \
     and join another one.";
 const NO_SWARM_TO_LEAVE: &str = "This node is not part of a swarm";
-/// The time that a new swarm has until it takes changes, and the pause between two tries.
-const START_TIME_MAX: Duration = Duration::from_secs(20);
-const START_RETRY: Duration = Duration::from_millis(100);
+/// How long to wait until a new swarm accepts updates, and the delay between attempts.
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+const START_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub fn routes() -> Router<Arc<Context>> {
     Router::new()
@@ -51,7 +51,7 @@ pub fn routes() -> Router<Arc<Context>> {
         .route("/swarm/unlock", post(unlock))
 }
 
-/// The object that stands for the swarm itself.
+/// Returns the cluster object.
 pub async fn cluster(swarm: &mut Swarm) -> Result<swarmkit::Cluster, ApiError> {
     let found = swarm.list_clusters(ListClustersRequest::default()).await?.into_inner().clusters;
     found.into_iter().next().ok_or_else(|| ApiError::unavailable(NOT_IN_SWARM))
@@ -68,7 +68,10 @@ async fn inspect(State(context): State<Arc<Context>>) -> Result<Response, ApiErr
     Ok(Json(shape).into_response())
 }
 
-async fn init(State(context): State<Arc<Context>>, Sent(body): Sent) -> Result<Response, ApiError> {
+async fn init(
+    State(context): State<Arc<Context>>,
+    RequestBody(body): RequestBody,
+) -> Result<Response, ApiError> {
     let mut request: InitRequest = json::read(&body)?;
     // Outside a swarm there is nothing to recover, and the stock engine initializes a new one.
     request.force_new_cluster &=
@@ -89,12 +92,12 @@ async fn init(State(context): State<Arc<Context>>, Sent(body): Sent) -> Result<R
     let status = state::status(&context.backend).await?;
     let node_id = machines::own_id(&status);
     let ready = wait_until_ready(&mut swarm, node_id);
-    // Without it the swarm is there all the same.
-    let _ = timeout(START_TIME_MAX, ready).await;
+    // The swarm is initialized even if this times out.
+    let _ = timeout(START_TIMEOUT, ready).await;
     Ok(Json(node_id).into_response())
 }
 
-/// The node changes when it reports itself. A client that updates it right after this must not be out of sequence.
+/// Waits for the node's first report, which changes its version. Otherwise a client's next update would be out of sequence.
 async fn wait_until_ready(swarm: &mut Swarm, node_id: &str) {
     loop {
         let request = GetNodeRequest { node_id: node_id.to_owned() };
@@ -103,7 +106,7 @@ async fn wait_until_ready(swarm: &mut Swarm, node_id: &str) {
         if status.is_some_and(|status| status.state() == node_status::State::Ready) {
             return;
         }
-        sleep(START_RETRY).await;
+        sleep(START_RETRY_DELAY).await;
     }
 }
 
@@ -133,7 +136,7 @@ fn refuse_name(spec: &SwarmSpec) -> Result<(), ApiError> {
     }
 }
 
-/// Merges a spec into that of a swarm that has just begun.
+/// Merges a spec into the spec of a newly initialized swarm.
 async fn merge(swarm: &mut Swarm, rest: SwarmSpec<'_>) -> Result<(), ApiError> {
     let began = Instant::now();
     loop {
@@ -144,13 +147,16 @@ async fn merge(swarm: &mut Swarm, rest: SwarmSpec<'_>) -> Result<(), ApiError> {
             save(swarm, found, version, spec, KeyRotation::default()).await
         };
         match merged.await {
-            Err(_) if began.elapsed() < START_TIME_MAX => sleep(START_RETRY).await,
+            Err(_) if began.elapsed() < START_TIMEOUT => sleep(START_RETRY_DELAY).await,
             ended => return ended,
         }
     }
 }
 
-async fn join(State(context): State<Arc<Context>>, Sent(body): Sent) -> Result<(), ApiError> {
+async fn join(
+    State(context): State<Arc<Context>>,
+    RequestBody(body): RequestBody,
+) -> Result<(), ApiError> {
     let request: JoinRequest = json::read(&body)?;
     refuse_member(&context).await?;
     refuse_no_listen_addr(&request.listen_addr)?;
@@ -191,7 +197,7 @@ async fn leave(
 async fn update(
     State(context): State<Arc<Context>>,
     parameters: Parameters,
-    Sent(body): Sent,
+    RequestBody(body): RequestBody,
 ) -> Result<(), ApiError> {
     let mut swarm = context.swarm().await?;
     let asked: SwarmSpec = json::read(&body)?;
@@ -230,7 +236,10 @@ async fn unlock_key(State(context): State<Arc<Context>>) -> Result<Response, Api
     Ok(Json(UnlockRequest { unlock_key: keys.unlock_key.into() }).into_response())
 }
 
-async fn unlock(State(context): State<Arc<Context>>, Sent(body): Sent) -> Result<(), ApiError> {
+async fn unlock(
+    State(context): State<Arc<Context>>,
+    RequestBody(body): RequestBody,
+) -> Result<(), ApiError> {
     let request: UnlockRequest = json::read(&body)?;
     match state::status(&context.backend).await?.state() {
         DaemonState::Locked => {}

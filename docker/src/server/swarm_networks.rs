@@ -11,7 +11,7 @@ use skep_proto::{
     prost_types::Timestamp,
     swarmkit::{
         self, CreateNetworkRequest, GetNetworkRequest, ListNetworksRequest, RemoveNetworkRequest,
-        list_networks_request::Filters as Asked,
+        list_networks_request::Filters as ListFilters,
     },
 };
 use tonic::{Code, Status};
@@ -30,19 +30,19 @@ use crate::{
 /// Memory for one compiled filter. Names have at most 63 characters.
 const REGEX_BYTES_MAX: usize = 32 << 10;
 
-/// The networks that filters leave.
+/// Returns the networks that match the filters.
 pub async fn list(
     swarm: &mut Swarm,
     filters: &Filters,
 ) -> Result<Vec<swarmkit::Network>, ApiError> {
     let is_wanted = is_wanted(filters)?;
-    let asked = Asked { labels: filters.labels("label"), ..Default::default() };
+    let asked = ListFilters { labels: filters.labels("label"), ..Default::default() };
     let request = ListNetworksRequest { filters: Some(asked), appdata: None };
     let mut found = swarm.list_networks(request).await?.into_inner().networks;
     let [has_id, has_name] = ["id", "name"].map(|filter| matcher(filters.values(filter)));
     found.retain(|network| {
         is_wanted
-            && !is_stand_in(network)
+            && !is_placeholder(network)
             && has_id(&network.id)
             && has_name(name(network))
             && filters.allows("scope", |scope| scope == "swarm")
@@ -85,26 +85,28 @@ fn is_wanted(filters: &Filters) -> Result<bool, ApiError> {
     Ok(is_dangling && (types.is_empty() || types.iter().any(|kind| kind == "custom")))
 }
 
-/// Whether there is one of this name.
+/// Whether a network with this name exists.
 pub async fn has(swarm: &mut Swarm, name: &str) -> Result<bool, ApiError> {
     let found = swarmkit::Network::select(swarm, vec![name.to_owned()], vec![]).await?;
-    Ok(found.iter().any(|network| !is_stand_in(network)))
+    Ok(found.iter().any(|network| !is_placeholder(network)))
 }
 
-/// Makes one, and gives its id.
+/// Creates a network and returns its ID.
 pub async fn create(swarm: &mut Swarm, asked: NetworkCreate<'_>) -> Result<String, ApiError> {
     let name = asked.name.clone().into_owned();
     let is_ingress = asked.ingress;
     let request = CreateNetworkRequest { spec: Some(asked.into()) };
     match swarm.create_network(request).await {
         Ok(answer) => Ok(answer.into_inner().network.unwrap_or_default().id),
-        Err(status) if status.code() == Code::AlreadyExists && !is_ingress => Err(taken(&name)),
+        Err(status) if status.code() == Code::AlreadyExists && !is_ingress => {
+            Err(name_conflict(&name))
+        }
         Err(status) => Err(status.into()),
     }
 }
 
-/// The name belongs to another network.
-pub fn taken(name: &str) -> ApiError {
+/// The error for a name that another network has.
+pub fn name_conflict(name: &str) -> ApiError {
     ApiError::new(StatusCode::CONFLICT, format!("network with name {name} already exists"))
 }
 
@@ -134,7 +136,7 @@ pub async fn prune(swarm: &mut Swarm, filters: &Filters) -> Result<Vec<String>, 
         }
         match remove(swarm, network.id).await {
             Ok(()) => removed.push(name),
-            // In use, or gone already.
+            // The network is in use, or was already removed.
             Err(status) if matches!(status.code(), Code::FailedPrecondition | Code::NotFound) => {}
             Err(status) => return Err(status.into()),
         }
@@ -163,7 +165,7 @@ fn is_excluded(network: &swarmkit::Network, filters: &Filters) -> bool {
         && annotations.is_some_and(|a| filters.all_labels_in("label!", &a.labels))
 }
 
-/// Clients name networks; the managers know them by their ids.
+/// Replaces network names with the IDs that managers expect.
 pub async fn take_ids(swarm: &mut Swarm, spec: &mut ServiceSpec<'_>) -> Result<(), ApiError> {
     for attachment in spec.task_template.networks.iter_mut().chain(&mut spec.networks) {
         attachment.target = find::<swarmkit::Network>(swarm, &attachment.target).await?.id.into();
@@ -171,8 +173,8 @@ pub async fn take_ids(swarm: &mut Swarm, spec: &mut ServiceSpec<'_>) -> Result<(
     Ok(())
 }
 
-/// Whether it only stands for one that every engine has, so that services can name it.
-fn is_stand_in(network: &swarmkit::Network) -> bool {
+/// Whether it is a placeholder for a network that every engine has, so that services can refer to it.
+fn is_placeholder(network: &swarmkit::Network) -> bool {
     let annotations = network.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
     annotations.is_some_and(|a| a.labels.contains_key(PREDEFINED_LABEL))
 }

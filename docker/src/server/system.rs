@@ -1,4 +1,4 @@
-//! What the server is: ping and version.
+//! The `/_ping` and `/version` endpoints.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use super::{
     version::{ApiVersion, NEWEST, OLDEST},
 };
 
-/// The first thing that every client asks. It says in a header what this node is in its swarm.
+/// Every client pings first. A header reports the node's swarm state.
 pub async fn ping(State(context): State<Arc<Context>>) -> Response {
     let status = state::status(&context.backend).await.unwrap_or_default();
     let swarm = match status.state() {
@@ -88,7 +88,7 @@ fn set_accepted_range(fields: &mut Value) {
     }
 }
 
-/// This machine's architecture, in Go's words.
+/// This machine's architecture, as Go names it.
 pub fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",

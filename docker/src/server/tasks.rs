@@ -1,4 +1,4 @@
-//! `/tasks`: what runs, and what did.
+//! The `/tasks` endpoints.
 
 use std::sync::Arc;
 
@@ -49,14 +49,14 @@ async fn list(
     }
     asked.desired_states = filters.words("desired-state", TaskState::from_str_name)?;
     let narrowing = [&asked.name_prefixes, &asked.id_prefixes, &asked.service_ids, &asked.node_ids];
-    let turn = match narrowing.iter().all(|values| values.is_empty()) {
+    let permit = match narrowing.iter().all(|values| values.is_empty()) {
         true => Some(context.all_tasks.take().await?),
         false => None,
     };
     let request = ListTasksRequest { filters: Some(asked) };
     let found = swarm.list_tasks(request).await?.map(|found| found.tasks);
     list::answer(found, move |tasks| {
-        let _turn = turn;
+        let _permit = permit;
         let mut shapes = TaskShapes::for_version(version.0);
         list::json(tasks.iter().map(|task| shapes.shape(task)))
     })

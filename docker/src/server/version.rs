@@ -5,15 +5,15 @@ use std::fmt;
 use axum::extract::Request;
 use http::HeaderMap;
 
-use super::{engine::Asked, error::ApiError, path};
+use super::{engine::RequestedVersion, error::ApiError, path};
 
 /// A version of the API, 1.MINOR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ApiVersion(pub u32);
 
-/// The newest version that is answered, and the one of paths without a version.
+/// The newest supported version. Paths without a version use it.
 pub const NEWEST: ApiVersion = ApiVersion(56);
-/// The oldest version that is answered.
+/// The oldest supported version.
 pub const OLDEST: ApiVersion = ApiVersion(24);
 
 /// The first version in which secrets and configs can be templates.
@@ -30,7 +30,7 @@ impl ApiVersion {
         ApiVersion::reported(headers.get("api-version")?.to_str().ok()?)
     }
 
-    /// Refuses templates of secrets and configs where clients cannot know them.
+    /// Rejects templated secrets and configs in API versions that predate them.
     pub fn refuse_old_templating(self, what: &str) -> Result<(), ApiError> {
         if self >= TEMPLATES_SINCE {
             return Ok(());
@@ -62,7 +62,7 @@ pub fn take(request: &mut Request) -> Result<(), ApiError> {
     let rest = format!("/{rest}");
     path::set(request, &rest).map_err(|error| ApiError::bad_request(error.to_string()))?;
     request.extensions_mut().insert(parsed);
-    request.extensions_mut().insert(Asked(parsed));
+    request.extensions_mut().insert(RequestedVersion(parsed));
     Ok(())
 }
 

@@ -22,12 +22,12 @@ pub struct ObjectEvent {
     pub action: &'static str,
     pub id: String,
     pub attributes: BTreeMap<String, String>,
-    /// When it happened. Not known of a removal: the object carries the time of its last update.
+    /// The time of the change. It is unknown for a removal, whose object carries the time of its last update.
     pub at: Option<Timestamp>,
 }
 
 impl ObjectEvent {
-    /// Reads a change off the stream. Nothing for what later versions may send.
+    /// Converts a change in the stream. Returns `None` for unknown kinds from later versions.
     pub fn from_watch(event: &Event) -> Option<ObjectEvent> {
         let action = match event.action() {
             WatchActionKind::WatchActionCreate => "create",
@@ -65,7 +65,7 @@ impl ObjectEvent {
     }
 }
 
-/// In the shape of Docker's events.
+/// Returns the event in Docker's format.
 impl Serialize for ObjectEvent {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let at = self.at.unwrap_or_default();

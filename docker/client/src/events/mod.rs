@@ -1,6 +1,6 @@
 //! Changes of the swarm, from the past and live, in one stream without a gap.
 //!
-//! The manager replays the changes that it still holds and goes on with those that it commits; `window` selects those
+//! The manager replays the changes that it still holds and continues with those that it commits; `window` selects those
 //! between two times.
 
 mod event;
@@ -33,17 +33,17 @@ const EVERY_ACTION: i32 = WatchActionKind::WatchActionCreate as i32
     | WatchActionKind::WatchActionUpdate as i32
     | WatchActionKind::WatchActionRemove as i32;
 
-/// Silence after which all changes up to now have come.
-const QUIET: Duration = Duration::from_millis(200);
+/// The idle time after which all past changes are assumed to have arrived.
+const REPLAY_IDLE_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Which changes are asked for.
+/// Selects the changes to stream.
 #[derive(Clone, Debug, Default)]
 pub struct Query {
     /// Kinds of objects, of [`KINDS`].
     pub kinds: Vec<String>,
     /// The time of the first change; without it none is replayed.
     pub since: Option<Timestamp>,
-    /// The time of the last change; without it the stream goes on.
+    /// The time of the last change; without it the stream does not end.
     pub until: Option<Timestamp>,
 }
 
@@ -60,7 +60,7 @@ pub struct EventStream {
 /// Why there are no further changes.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum EventError {
-    /// The manager ended a stream that should go on.
+    /// The manager ended the stream early.
     #[error("the daemon closed the event stream; run the command again to continue")]
     Closed,
     /// The stream broke.
@@ -101,7 +101,7 @@ impl EventStream {
         self.is_complete
     }
 
-    /// The next change; nothing after the last one.
+    /// Returns the next change, or `None` at the end.
     pub async fn next(&mut self) -> Result<Option<ObjectEvent>, EventError> {
         loop {
             if let Some(event) = self.ready.pop_front() {
@@ -114,8 +114,8 @@ impl EventStream {
                 return Ok(None);
             }
             let wait_max = match &self.until {
-                _ if self.window.is_replay() => Some(QUIET),
-                Some(until) => Some(time_until(until) + QUIET),
+                _ if self.window.is_replay() => Some(REPLAY_IDLE_TIMEOUT),
+                Some(until) => Some(time_until(until) + REPLAY_IDLE_TIMEOUT),
                 None => None,
             };
             let message = match wait_max {
@@ -160,7 +160,7 @@ async fn watch(
         resume_from: resume_from.map(|index| Version { index }),
         include_old_object: true,
     };
-    // No deadline: the stream goes on until somebody ends it.
+    // No deadline, because the stream lasts until one side closes it.
     backend.watch().watch(request).await.map(tonic::Response::into_inner)
 }
 
@@ -192,13 +192,13 @@ async fn watch_oldest(
 
 /// The versions of the store around a time.
 struct Versions {
-    /// The last one that is known to be from before.
+    /// The newest version that is known to be older than the time.
     before: u64,
-    /// Those that are known to be from after it, in their order.
+    /// The versions that are known to be newer than the time, in order.
     after: Vec<u64>,
 }
 
-/// Reads off all objects which version was when.
+/// Finds the versions around a time from the metadata of all objects.
 async fn versions(backend: &Backend, since: &Timestamp) -> Result<Versions, Status> {
     let mut swarm = backend.control();
     let mut metas: Vec<Meta> = Vec::new();

@@ -45,7 +45,7 @@ impl Window {
         self.is_over
     }
 
-    /// Takes the next change of the stream, and gives those that are known to belong to the window by now.
+    /// Takes the next change of the stream, and returns the changes that are now known to be in the window.
     pub fn next(&mut self, mut event: ObjectEvent, now: Timestamp) -> Vec<ObjectEvent> {
         if self.is_over {
             return Vec::new();
@@ -71,7 +71,7 @@ impl Window {
         found
     }
 
-    /// Nothing has come for a while: all that is past has been replayed.
+    /// Ends the replay. Call it when the stream has been idle for a while.
     pub fn replayed(&mut self) -> Vec<ObjectEvent> {
         self.is_live = true;
         self.take_removals()
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn a_removal_belongs_where_the_changes_around_it_belong() {
         for (stream, expected) in [
-            // Before an old change it is old.
+            // A removal before an old change is old too.
             (&["- a", "9 b"][..], &[][..]),
             (&["9 a", "- b", "12 c"], &["10 remove b", "12 update c"]),
             (&["12 a", "- b", "21 c"], &["12 update a", "12 remove b"]),

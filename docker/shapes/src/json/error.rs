@@ -1,13 +1,13 @@
-//! Why JSON was not read, in Go's words: people and programs know them.
+//! JSON errors with Go's messages, which users and tools recognize.
 
 use std::fmt;
 
 use serde_json::error::Category;
 
-/// Why JSON was not read.
+/// Why JSON could not be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JsonError {
-    /// There was nothing to read.
+    /// The input is empty.
     #[error("got EOF while reading request body")]
     Empty,
     #[error("unexpected EOF")]
@@ -16,10 +16,10 @@ pub enum JsonError {
     Syntax { found: char, place: &'static str },
     #[error("unexpected content after JSON")]
     Trailing,
-    /// A value that the type of its field does not have.
+    /// A value has the wrong type for its field.
     #[error("json: cannot unmarshal {found} into Go {place} of type {expected}")]
     Type { found: String, place: String, expected: String },
-    /// What the type itself says of a value.
+    /// A custom error from a type's deserializer.
     #[error("{0}")]
     Value(String),
 }
@@ -30,7 +30,7 @@ impl serde::de::Error for JsonError {
     }
 }
 
-/// What the parser says, and how Go says it.
+/// The parser's messages, and Go's equivalents.
 const SYNTAX: &[(&str, &str)] = &[
     ("expected value", "looking for beginning of value"),
     ("key must be a string", "looking for beginning of object key string"),

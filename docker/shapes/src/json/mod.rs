@@ -15,7 +15,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 
 pub use error::JsonError;
-use value::{Place, Value};
+use value::{Location, Value};
 
 /// Reads a value from JSON.
 pub fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, JsonError> {
@@ -24,7 +24,7 @@ pub fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, JsonError> {
     let value = <&RawValue>::deserialize(&mut document);
     let value = value.map_err(|error| JsonError::syntax(&text, &error))?;
     document.end().map_err(|_| JsonError::Trailing)?;
-    T::deserialize(Value { json: value.get(), place: &Place::Root })
+    T::deserialize(Value { json: value.get(), location: &Location::Root })
 }
 
 #[cfg(test)]

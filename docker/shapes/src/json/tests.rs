@@ -112,7 +112,7 @@ fn text_that_is_no_json_is_told_in_the_usual_words() {
     }
 }
 
-/// Whatever the bytes are, reading them ends with a value or an error, and depth costs no stack.
+/// Any input gives a value or an error, and deep nesting does not overflow the stack.
 #[test]
 fn no_bytes_are_too_much() {
     let deep = 1_000_000;

@@ -1,4 +1,4 @@
-//! A value of a document that is known to be JSON, read as the type that asks for it.
+//! Deserializes a value of a document whose syntax has been validated.
 
 use std::borrow::Cow;
 
@@ -14,33 +14,33 @@ use serde_json::value::RawValue;
 
 use super::JsonError;
 
-/// Where a value is, as errors say it.
-pub enum Place<'p> {
+/// The location of a value, for error messages.
+pub enum Location<'p> {
     Root,
-    /// A field of a type, and where that is.
+    /// A field of a struct, with the location of that struct.
     Field {
         of: &'static str,
         name: &'static str,
-        outer: &'p Place<'p>,
+        outer: &'p Location<'p>,
     },
 }
 
-/// As deep as a type that contains itself may get. Docker's do not.
+/// Maximum depth of a recursive type. Docker's types are not recursive.
 const MAX_DEPTH: usize = 128;
 
-impl Place<'_> {
+impl Location<'_> {
     fn depth(&self) -> usize {
         match self {
-            Place::Root => 0,
-            Place::Field { outer, .. } => 1 + outer.depth(),
+            Location::Root => 0,
+            Location::Field { outer, .. } => 1 + outer.depth(),
         }
     }
 
     fn path(&self) -> String {
         match self {
-            Place::Root => String::new(),
-            Place::Field { name, outer: Place::Root, .. } => (*name).to_owned(),
-            Place::Field { name, outer, .. } => format!("{}.{name}", outer.path()),
+            Location::Root => String::new(),
+            Location::Field { name, outer: Location::Root, .. } => (*name).to_owned(),
+            Location::Field { name, outer, .. } => format!("{}.{name}", outer.path()),
         }
     }
 }
@@ -50,11 +50,11 @@ fn go_type(name: &str) -> String {
     if name.contains('.') { name.to_owned() } else { format!("swarm.{name}") }
 }
 
-/// A value as it is written, without space around it.
+/// The source text of a value, without surrounding whitespace.
 #[derive(Clone, Copy)]
 pub struct Value<'de, 'p> {
     pub json: &'de str,
-    pub place: &'p Place<'p>,
+    pub location: &'p Location<'p>,
 }
 
 impl<'de> Value<'de, '_> {
@@ -62,18 +62,18 @@ impl<'de> Value<'de, '_> {
         self.json == "null"
     }
 
-    fn wrong(&self, found: String, expected: impl Into<String>) -> JsonError {
-        let place = match self.place {
-            Place::Root => "value".to_owned(),
-            Place::Field { of, .. } => {
+    fn type_error(&self, found: String, expected: impl Into<String>) -> JsonError {
+        let location = match self.location {
+            Location::Root => "value".to_owned(),
+            Location::Field { of, .. } => {
                 let of = of.rsplit('.').next().unwrap_or_default();
-                format!("struct field {of}.{}", self.place.path())
+                format!("struct field {of}.{}", self.location.path())
             }
         };
-        JsonError::Type { found, place, expected: expected.into() }
+        JsonError::Type { found, place: location, expected: expected.into() }
     }
 
-    /// The error for a value of another kind than the type has.
+    /// The error for a value of the type_error type.
     fn mismatch(&self, expected: impl Into<String>) -> JsonError {
         let kind = match self.json.as_bytes().first() {
             Some(b'"') => "string",
@@ -82,19 +82,19 @@ impl<'de> Value<'de, '_> {
             Some(b't' | b'f') => "bool",
             _ => "number",
         };
-        self.wrong(kind.to_owned(), expected)
+        self.type_error(kind.to_owned(), expected)
     }
 
     fn is_number(&self) -> bool {
         self.json.starts_with(|first: char| first == '-' || first.is_ascii_digit())
     }
 
-    /// The text of a string; nothing for another kind of value.
+    /// Returns the content of a string, or `None` for other values.
     fn text(&self) -> Option<Result<Cow<'de, str>, JsonError>> {
         text(self.json)
     }
 
-    /// What is in the list or the object; nothing in `null`.
+    /// Iterates over the content of a list or object. `null` has none.
     fn parts(&self) -> Parts<'de> {
         Parts { rest: if self.is_null() { "" } else { self.json.get(1..).unwrap_or_default() } }
     }
@@ -120,7 +120,7 @@ macro_rules! numbers {
             }
             match self.json.parse::<$number>() {
                 Ok(number) => visitor.$visit(number),
-                Err(_) => Err(self.wrong(format!("number {}", self.json), $name)),
+                Err(_) => Err(self.type_error(format!("number {}", self.json), $name)),
             }
         }
     )*};
@@ -137,7 +137,7 @@ macro_rules! floats {
             }
             match self.json.parse::<$number>() {
                 Ok(number) if number.is_finite() => visitor.$visit(number),
-                _ => Err(self.wrong(format!("number {}", self.json), $name)),
+                _ => Err(self.type_error(format!("number {}", self.json), $name)),
             }
         }
     )*};
@@ -199,7 +199,7 @@ impl<'de> Deserializer<'de> for Value<'de, '_> {
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, JsonError> {
         if self.json.starts_with('[') || self.is_null() {
-            return visitor.visit_seq(Elements { parts: self.parts(), place: self.place });
+            return visitor.visit_seq(Elements { parts: self.parts(), location: self.location });
         }
         let element = match visitor.visit_seq(TypeOfElements) {
             Err(JsonError::Type { expected, .. }) => expected,
@@ -212,7 +212,7 @@ impl<'de> Deserializer<'de> for Value<'de, '_> {
         if !self.json.starts_with('{') && !self.is_null() {
             return Err(self.mismatch("map[string]string"));
         }
-        visitor.visit_map(Entries { parts: self.parts(), place: self.place })
+        visitor.visit_map(Entries { parts: self.parts(), location: self.location })
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -224,7 +224,7 @@ impl<'de> Deserializer<'de> for Value<'de, '_> {
         if !self.json.starts_with('{') && !self.is_null() {
             return Err(self.mismatch(go_type(name)));
         }
-        if self.place.depth() > MAX_DEPTH {
+        if self.location.depth() > MAX_DEPTH {
             return Err(JsonError::Value("exceeded max depth".to_owned()));
         }
         let mut given: Vec<(&'static str, &'de str)> = Vec::new();
@@ -239,12 +239,12 @@ impl<'de> Deserializer<'de> for Value<'de, '_> {
                 None => given.push((field, json)),
             }
         }
-        // The first in the text is read first, and so the first error is told.
+        // Fields are read in document order, so that the first error is reported.
         given.reverse();
-        visitor.visit_map(Fields { of: name, given, place: self.place })
+        visitor.visit_map(Fields { of: name, given, location: self.location })
     }
 
-    /// For types that take any JSON: they get it as it is.
+    /// Types that accept any JSON get it unchanged.
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, JsonError> {
         let mut strict = serde_json::Deserializer::from_str(self.json);
         let value = strict.deserialize_any(visitor);
@@ -269,7 +269,7 @@ impl<'de> Iterator for Parts<'de> {
         let is_between = |c: char| c.is_ascii_whitespace() || c == ',' || c == ':';
         self.rest = self.rest.trim_start_matches(is_between);
         let mut values = serde_json::Deserializer::from_str(self.rest).into_iter::<&RawValue>();
-        // The document is known to be JSON, so what is no value is the closing bracket.
+        // The syntax is valid, so anything but a value is the closing bracket.
         let value = values.next()?.ok()?.get();
         let end = values.byte_offset();
         self.rest = self.rest.get(end..).unwrap_or_default();
@@ -279,7 +279,7 @@ impl<'de> Iterator for Parts<'de> {
 
 struct Elements<'de, 'p> {
     parts: Parts<'de>,
-    place: &'p Place<'p>,
+    location: &'p Location<'p>,
 }
 
 impl<'de> SeqAccess<'de> for Elements<'de, '_> {
@@ -289,12 +289,12 @@ impl<'de> SeqAccess<'de> for Elements<'de, '_> {
         &mut self,
         seed: T,
     ) -> Result<Option<T::Value>, JsonError> {
-        let element = self.parts.next().map(|json| Value { json, place: self.place });
+        let element = self.parts.next().map(|json| Value { json, location: self.location });
         element.map(|element| seed.deserialize(element)).transpose()
     }
 }
 
-/// A list whose first element is nothing that any type could be made of: the error says which type was to be.
+/// A list whose first element is invalid for every type, so that the error names the expected element type.
 struct TypeOfElements;
 
 impl<'de> SeqAccess<'de> for TypeOfElements {
@@ -304,14 +304,14 @@ impl<'de> SeqAccess<'de> for TypeOfElements {
         &mut self,
         seed: T,
     ) -> Result<Option<T::Value>, JsonError> {
-        seed.deserialize(Value { json: "", place: &Place::Root }).map(Some)
+        seed.deserialize(Value { json: "", location: &Location::Root }).map(Some)
     }
 }
 
 /// The entries of a map.
 struct Entries<'de, 'p> {
     parts: Parts<'de>,
-    place: &'p Place<'p>,
+    location: &'p Location<'p>,
 }
 
 impl<'de> MapAccess<'de> for Entries<'de, '_> {
@@ -327,15 +327,15 @@ impl<'de> MapAccess<'de> for Entries<'de, '_> {
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, JsonError> {
         let json = self.parts.next().unwrap_or("null");
-        seed.deserialize(Value { json, place: self.place })
+        seed.deserialize(Value { json, location: self.location })
     }
 }
 
-/// The fields of a struct that are given, each once. The next is the last.
+/// The fields that are present, without duplicates, in reverse order.
 struct Fields<'de, 'p> {
     of: &'static str,
     given: Vec<(&'static str, &'de str)>,
-    place: &'p Place<'p>,
+    location: &'p Location<'p>,
 }
 
 impl<'de> MapAccess<'de> for Fields<'de, '_> {
@@ -351,7 +351,7 @@ impl<'de> MapAccess<'de> for Fields<'de, '_> {
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, JsonError> {
         let (name, json) = self.given.pop().unwrap_or_default();
-        let place = Place::Field { of: self.of, name, outer: self.place };
-        seed.deserialize(Value { json, place: &place })
+        let location = Location::Field { of: self.of, name, outer: self.location };
+        seed.deserialize(Value { json, location: &location })
     }
 }

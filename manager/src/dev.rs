@@ -188,6 +188,7 @@ fn print_next_steps(members: &[Member], workers: usize, addr: &str, keys: &GetKe
         "A swarm of {count} nodes is up on loopback, {workers} of them simulated workers. In another \
          terminal:\n\n    \
          export SKEP_SOCKET={socket}\n    \
+         export SKEP_RESOLVE_IMAGE=never\n    \
          {skep} node ls\n\n\
          or with Docker's own client:\n\n    \
          export DOCKER_HOST=unix://{docker}\n    \

@@ -2,6 +2,9 @@
 
 use std::{io, process::Command};
 
+/// The environment in which `skep` looks up no images. Tests must not contact public registries.
+pub const NO_IMAGE_LOOKUPS: [(&str, &str); 1] = [("SKEP_RESOLVE_IMAGE", "never")];
+
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CommandError {

@@ -27,6 +27,7 @@ impl Dashboard {
         let mut process = Command::new(skep)
             .env_clear()
             .env("SKEP_SOCKET", socket)
+            .envs(crate::command::NO_IMAGE_LOOKUPS)
             .args(["dashboard", "--listen", "127.0.0.1:0"])
             .stdout(Stdio::piped())
             .spawn()?;

@@ -6,6 +6,7 @@ use super::{
     dry_run,
     lists::{CreateLists, ListChanges, Resolved},
     options::{Mode, Options, container_of, of_kind},
+    registry::{RegistryOptions, resolve_images},
     wait::{Operation, WaitOptions},
 };
 use crate::{connect::Connection, errors::Failure, objects::Stored as _, session::Session};
@@ -33,7 +34,7 @@ pub struct Create {
     #[command(flatten)]
     dry_run: dry_run::DryRun,
     #[command(flatten)]
-    registry: super::registry::RegistryOptions,
+    registry: RegistryOptions,
     /// Image of the containers
     image: String,
     /// Command and arguments [default: those of the image]
@@ -58,7 +59,11 @@ impl Create {
 
     async fn spec(&self, connection: &Connection) -> Result<ServiceSpec, Failure> {
         let lists = self.lists()?;
-        self.spec_with(&lists, &lists.look_up(connection).await?)
+        let mut spec = self.spec_with(&lists, &lists.look_up(connection).await?)?;
+        if self.registry.is_resolving() {
+            resolve_images([&mut spec]).await;
+        }
+        Ok(spec)
     }
 
     pub(super) fn lists(&self) -> Result<ListChanges, Failure> {

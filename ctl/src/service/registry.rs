@@ -1,26 +1,24 @@
-//! Options about the registry that images come from, and what an operator has told Docker of it.
-//!
-//! `--with-registry-auth` takes the credentials that `docker login` wrote into Docker's own file, and sends them along with
-//! the service, for the engines that pull the image. Credentials that Docker keeps elsewhere (in a helper program) are not
-//! asked for.
+//! Pins the images of services to digests, as Docker's CLI does, and adds the credentials for pulling them.
 
-use std::path::PathBuf;
+mod login;
+mod lookup;
 
-use base64::{
-    Engine as _,
-    prelude::{BASE64_STANDARD, BASE64_URL_SAFE},
-};
-use serde_json::{Value, json};
-use skep_proto::swarmkit::{ContainerSpec, container_spec::PullOptions};
-use skep_shapes::image::{DOCKER_HUB_LOGIN, ImageReference};
-use zeroize::Zeroizing;
+use std::collections::BTreeMap;
 
-use crate::{errors::Failure, input};
+use skep_proto::swarmkit::{ContainerSpec, ServiceSpec, TaskSpec, task_spec::Runtime};
+use skep_shapes::image::ImageReference;
+
+pub use self::login::Credentials;
+use self::lookup::{Lookup, Pinned, look_up};
+use crate::errors::Failure;
+
+/// The variable that turns lookups off, with the value `never`.
+const RESOLVE_VARIABLE: &str = "SKEP_RESOLVE_IMAGE";
 
 /// Options of the image's registry.
 #[derive(Debug, clap::Args)]
 pub struct RegistryOptions {
-    /// Accepted for compatibility: image digests are never resolved
+    /// Do not ask the registry for the image's digest and platforms; also SKEP_RESOLVE_IMAGE=never
     #[arg(long, help_heading = "Registry")]
     no_resolve_image: bool,
     /// Send the credentials of 'docker login' to the engines
@@ -37,124 +35,178 @@ impl RegistryOptions {
         container.pull_options = Some(Credentials::read()?.of_image(&container.image)?);
         Ok(())
     }
-}
 
-/// What `docker login` wrote down.
-pub struct Credentials {
-    path: PathBuf,
-    config: Value,
-}
-
-impl Credentials {
-    /// Reads Docker's file.
-    pub fn read() -> Result<Credentials, Failure> {
-        let path = docker_config();
-        let text = input::text(&path)?;
-        let config = serde_json::from_str(&text)
-            .map_err(|_| Failure::Invalid(format!("{}: invalid JSON", path.display())))?;
-        Ok(Credentials { path, config })
-    }
-
-    /// Whether there are credentials for the registry of this image, or a helper program that has them.
-    pub fn has_image(&self, image: &str) -> bool {
-        let entry = self.config["auths"].get(registry(image));
-        entry.is_some() || helper(&self.config, registry(image)).is_some()
-    }
-
-    /// The credentials for the registry of this image, as engines take them.
-    pub fn of_image(&self, image: &str) -> Result<PullOptions, Failure> {
-        let auth = registry_auth(&self.config, image)
-            .map_err(|why| Failure::Invalid(format!("{}: {why}", self.path.display())))?;
-        Ok(PullOptions { registry_auth: auth.to_string() })
+    /// Whether the image is looked up.
+    pub fn is_resolving(&self) -> bool {
+        !self.no_resolve_image && is_resolving_by_default()
     }
 }
 
-/// Docker's own file, where Docker looks for it.
-fn docker_config() -> PathBuf {
-    let folder = std::env::var_os("DOCKER_CONFIG").filter(|f| !f.is_empty()).map(PathBuf::from);
-    let home = || PathBuf::from(std::env::var_os("HOME").unwrap_or_default()).join(".docker");
-    folder.unwrap_or_else(home).join("config.json")
+/// Whether images are looked up when no option says otherwise.
+pub fn is_resolving_by_default() -> bool {
+    std::env::var_os(RESOLVE_VARIABLE).is_none_or(|value| value != "never")
 }
 
-/// The program that has the credentials for a registry.
-fn helper<'c>(config: &'c Value, registry: &str) -> Option<&'c str> {
-    config["credHelpers"].get(registry).or(config.get("credsStore")).and_then(Value::as_str)
+/// Pins the image of each spec to its digest, and sets its platforms unless the spec names its own.
+///
+/// Each image is looked up once. A spec whose lookup fails stays unchanged, and all failures share one warning.
+pub async fn resolve_images<'s>(specs: impl IntoIterator<Item = &'s mut ServiceSpec>) {
+    let tasks = Vec::from_iter(specs.into_iter().filter_map(|spec| spec.task.as_deref_mut()));
+    let lookups = look_up(tasks.iter().filter_map(|task| image_of(task)).collect()).await;
+    for task in tasks {
+        let Some(Ok(pinned)) = image_of(task).and_then(|image| lookups.get(image)) else {
+            continue;
+        };
+        set_image(task, &pinned.image);
+        if task.placement.as_ref().is_none_or(|placement| placement.platforms.is_empty()) {
+            set_platforms(task, pinned);
+        }
+    }
+    if let Some(warning) = warning(&lookups) {
+        eprintln!("Warning: {warning}");
+    }
 }
 
-/// The credentials for an image as engines take them. The errors name no credential.
-fn registry_auth(config: &Value, image: &str) -> Result<Zeroizing<String>, String> {
-    let registry = registry(image);
-    let entry = &config["auths"][registry];
-    let helper = helper(config, registry);
-    let login = || format!("no credentials for {registry}; run 'docker login {registry}'");
-    let auth = entry["auth"].as_str().filter(|auth| !auth.is_empty());
-    let auth = auth.ok_or_else(|| match helper {
-        Some(helper) => format!(
-            "credentials for {registry} are in the credential store docker-credential-{helper}, which is not supported"
-        ),
-        None => login(),
-    })?;
-    let garbled =
-        || format!("invalid credentials for {registry}; run 'docker login {registry}' again");
-    let pair = Zeroizing::new(BASE64_STANDARD.decode(auth).map_err(|_| garbled())?);
-    let pair = std::str::from_utf8(&pair).map_err(|_| garbled())?;
-    let (username, password) = pair.split_once(':').ok_or_else(garbled)?;
-    let credentials = json!({
-        "username": username,
-        "password": password.trim_end_matches('\0'),
-        "serveraddress": registry,
-        "identitytoken": entry["identitytoken"].as_str().unwrap_or_default(),
-    });
-    let text = Zeroizing::new(credentials.to_string());
-    Ok(Zeroizing::new(BASE64_URL_SAFE.encode(text.as_bytes())))
+/// The image of `service update --image`, after its lookup.
+pub struct NewImage {
+    name: String,
+    lookups: BTreeMap<String, Lookup>,
 }
 
-/// The registry of an image, as Docker names it in its file.
-fn registry(image: &str) -> &str {
-    ImageReference::parse(image).map_or(DOCKER_HUB_LOGIN, |image| image.login())
+impl NewImage {
+    /// Looks up the image.
+    pub async fn look_up(name: &str) -> NewImage {
+        NewImage { name: name.to_owned(), lookups: look_up([name].into()).await }
+    }
+
+    /// Pins the image in `spec`, which is the edited copy of `current`. Returns a warning if the lookup failed.
+    ///
+    /// After a failed lookup, a service that is pinned to the same tag keeps its digest: dropping it would restart all tasks.
+    /// That is an error if nothing else changes. With `force` the tasks restart anyway, so nodes pull the tag themselves.
+    pub fn apply(
+        &self,
+        current: &ServiceSpec,
+        spec: &mut ServiceSpec,
+        force: bool,
+    ) -> Result<Option<String>, Failure> {
+        let running = current.task.as_deref().and_then(image_of).unwrap_or_default();
+        let task = spec.task.get_or_insert_default();
+        match self.lookups.get(&self.name) {
+            // The platforms stay too: versions of Docker's CLI list them differently for the same digest.
+            Some(Ok(pinned)) if pinned.image == running => set_image(task, running),
+            Some(Ok(pinned)) => {
+                set_image(task, &pinned.image);
+                set_platforms(task, pinned);
+            }
+            Some(Err(cause)) if !force && is_pinned_from(running, &self.name) => {
+                set_image(task, running);
+                let problem = format!("cannot check {} for a new version: {cause}", self.name);
+                let advice = "try again, or add --no-resolve-image to let each node pull the tag";
+                if spec == current {
+                    return Err(Failure::Invalid(format!("{problem}; {advice}")));
+                }
+                return Ok(Some(format!("{problem}; the service keeps its current digest")));
+            }
+            _ => {}
+        }
+        Ok(warning(&self.lookups))
+    }
+}
+
+/// Whether `running` is the image `name` with a digest added.
+fn is_pinned_from(running: &str, name: &str) -> bool {
+    let (Some(running), Some(name)) = (ImageReference::parse(running), ImageReference::parse(name))
+    else {
+        return false;
+    };
+    let is_same = |digest| name.with_digest(digest) == running.with_digest(digest);
+    name.digest.is_none() && running.digest.is_some_and(is_same)
+}
+
+fn image_of(task: &TaskSpec) -> Option<&str> {
+    match &task.runtime {
+        Some(Runtime::Container(container)) => Some(&container.image),
+        _ => None,
+    }
+}
+
+fn set_image(task: &mut TaskSpec, image: &str) {
+    if let Some(Runtime::Container(container)) = &mut task.runtime {
+        image.clone_into(&mut container.image);
+    }
+}
+
+fn set_platforms(task: &mut TaskSpec, pinned: &Pinned) {
+    if !pinned.platforms.is_empty() {
+        task.placement.get_or_insert_default().platforms.clone_from(&pinned.platforms);
+    }
+}
+
+/// One warning for all images that have no digest because their lookup failed.
+fn warning(lookups: &BTreeMap<String, Lookup>) -> Option<String> {
+    let unpinned = lookups.iter().filter(|(image, _)| !image.contains('@'));
+    let mut failures = unpinned.filter_map(|(image, lookup)| Some((image, lookup.as_ref().err()?)));
+    let (image, cause) = failures.next()?;
+    let others = match failures.count() {
+        0 => String::new(),
+        1 => " and 1 other image".to_owned(),
+        count => format!(" and {count} other images"),
+    };
+    Some(format!(
+        "cannot look up the digest of {image}{others}: {cause}; a new version may go unnoticed, and nodes may run \
+         different versions"
+    ))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::{
+        net::TcpListener,
+        time::{Duration, Instant},
+    };
+
     use super::*;
 
-    #[test]
-    fn the_registry_is_the_host_of_an_image() {
-        for (image, expected) in [
-            ("nginx", DOCKER_HUB_LOGIN),
-            ("team/app:1", DOCKER_HUB_LOGIN),
-            ("docker.io/library/nginx", DOCKER_HUB_LOGIN),
-            ("registry.example.com/app", "registry.example.com"),
-            ("localhost:5000/app:1", "localhost:5000"),
-        ] {
-            assert_eq!(registry(image), expected, "{image}");
-        }
+    fn spec(image: String) -> ServiceSpec {
+        let mut spec = ServiceSpec::default();
+        let container = ContainerSpec { image, ..ContainerSpec::default() };
+        spec.task.get_or_insert_default().runtime = Some(Runtime::Container(container));
+        spec
+    }
+
+    #[tokio::test]
+    async fn silent_registries_cost_one_timeout_however_many_images_they_have() {
+        let silent = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        let image = |n: usize| format!("{}/app-{}", silent[n % 3].local_addr().unwrap(), n % 600);
+        let before = Vec::from_iter((0..5000).map(|n| spec(image(n))));
+        let (mut specs, start) = (before.clone(), Instant::now());
+        resolve_images(&mut specs).await;
+        // One timeout for each batch of images would take two minutes.
+        assert!(start.elapsed() < Duration::from_secs(20), "{:?}", start.elapsed());
+        assert!(specs == before);
     }
 
     #[test]
-    fn credentials_are_those_that_docker_wrote_down() {
-        let config = json!({
-            "auths": {
-                "r.example.com": { "auth": BASE64_STANDARD.encode("ann:s:cret") },
-                "broken.example.com": { "auth": "%%%" },
-                "kept.example.com": {},
-            },
-            "credHelpers": { "kept.example.com": "pass" },
-        });
-        let auth = registry_auth(&config, "r.example.com/app").unwrap();
-        let decoded = BASE64_URL_SAFE.decode(auth.as_bytes()).unwrap();
-        let credentials: Value = serde_json::from_slice(&decoded).unwrap();
-        assert_eq!(
-            (&credentials["username"], &credentials["password"]),
-            (&json!("ann"), &json!("s:cret"))
+    fn failures_share_one_warning_that_omits_images_with_a_digest() {
+        let failed = |images: &[&str]| {
+            warning(&images.iter().map(|&image| (image.into(), Err("no route".into()))).collect())
+        };
+        assert_eq!(failed(&["a@sha256:0"]), None);
+        let warning = failed(&["a", "b", "c", "d@sha256:0"]).unwrap();
+        assert!(
+            warning.starts_with("cannot look up the digest of a and 2 other images: no route;")
         );
-        assert_eq!(credentials["serveraddress"], "r.example.com");
-        let refused = |image| registry_auth(&config, image).unwrap_err();
-        assert_eq!(
-            refused("other.example.com/app"),
-            "no credentials for other.example.com; run 'docker login other.example.com'"
-        );
-        assert!(refused("broken.example.com/app").contains("invalid credentials"));
-        assert!(refused("kept.example.com/app").contains("docker-credential-pass"));
+    }
+
+    #[test]
+    fn a_pinned_image_is_recognized_in_every_spelling_of_its_tag() {
+        let running = format!("nginx:latest@sha256:{}", "0".repeat(64));
+        for name in ["nginx", "nginx:latest", "docker.io/library/nginx"] {
+            assert!(is_pinned_from(&running, name), "{name}");
+        }
+        for name in ["nginx:1", "r.example.com/nginx", &running.replace('0', "1")] {
+            assert!(!is_pinned_from(&running, name), "{name}");
+        }
+        assert!(!is_pinned_from("nginx:latest", "nginx"));
     }
 }

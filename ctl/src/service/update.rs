@@ -7,7 +7,7 @@ use super::{
     dry_run::{self, DryRun},
     lists::{ListChanges, Resolved, UpdateLists},
     options::{CommandLine, Options, command_line, container_of},
-    registry::RegistryOptions,
+    registry::{NewImage, RegistryOptions},
     wait::{Operation, WaitOptions},
 };
 use crate::{
@@ -91,13 +91,29 @@ impl Update {
             let Update { wait, dry_run, service, .. } = self;
             return RollBack { wait, dry_run, service }.run(session).await;
         }
+        let image = match &self.image {
+            Some(name) if self.registry.is_resolving() => Some(NewImage::look_up(name).await),
+            _ => None,
+        };
+        // An update is edited again after a version conflict.
+        let mut has_warned = false;
+        let mut edit = async |_: &Service, spec: &mut ServiceSpec| {
+            let current = spec.clone();
+            self.edit(&connection, spec).await?;
+            let Some(image) = &image else { return Ok(()) };
+            if let Some(warning) = image.apply(&current, spec, self.force)?
+                && !std::mem::replace(&mut has_warned, true)
+            {
+                eprintln!("Warning: {warning}");
+            }
+            Ok(())
+        };
         if self.dry_run.is_asked() {
             let service: Service = resolve(&connection, &self.service).await?;
             let mut spec = service.spec.clone().unwrap_or_default();
-            self.edit(&connection, &mut spec).await?;
+            edit(&service, &mut spec).await?;
             return dry_run::show(&mut session, Some(&service), &spec).await;
         }
-        let edit = async |_: &Service, spec: &mut ServiceSpec| self.edit(&connection, spec).await;
         let service = change(&connection, &self.service, edit).await?;
         session.output.line(&self.service)?;
         self.wait.wait(&connection, &service, Operation::Update).await

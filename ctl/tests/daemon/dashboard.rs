@@ -32,7 +32,11 @@ fn in_browser(script: &str, socket: &Path) -> Option<(Dashboard, Command)> {
     let path = format!("{}:{}", programs().display(), std::env::var("PATH").unwrap());
     let mut command = Command::new("node");
     command.arg(Path::new(SCRIPTS).join(script)).arg(dashboard.link().unwrap()).arg(packages);
-    command.env_clear().env("PATH", path).env("SKEP_SOCKET", socket);
+    command
+        .env_clear()
+        .env("PATH", path)
+        .env("SKEP_SOCKET", socket)
+        .envs(skep_testkit::command::NO_IMAGE_LOOKUPS);
     command.envs(std::env::vars_os().filter(|(name, _)| name == "SKEP_TEST_REPLICAS"));
     Some((dashboard, command))
 }

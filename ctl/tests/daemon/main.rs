@@ -3,9 +3,11 @@
 mod dashboard;
 mod dev;
 mod docker_context;
+mod docker_registry;
 mod doctor;
 mod documented;
 mod events;
+mod images;
 mod machines;
 mod networks;
 mod skepd;

@@ -89,6 +89,7 @@ impl Daemon {
             .env_clear()
             .env("PATH", path)
             .env("SKEP_SOCKET", &self.socket)
+            .envs(skep_testkit::command::NO_IMAGE_LOOKUPS)
             .current_dir(self.folder.path())
             .stdin(Stdio::null())
             .output()

@@ -151,7 +151,12 @@ secrets: {key: {file: ./key}}
 /// Runs `skep` against the socket of a manager.
 fn skep(socket: &Path, folder: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(SKEP);
-    command.args(arguments).env_clear().env("SKEP_SOCKET", socket).current_dir(folder);
+    command
+        .args(arguments)
+        .env_clear()
+        .env("SKEP_SOCKET", socket)
+        .envs(skep_testkit::command::NO_IMAGE_LOOKUPS)
+        .current_dir(folder);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }

@@ -89,7 +89,12 @@ fn comparable(value: Value) -> Value {
 
 fn skep(socket: &Path, words: &[&str]) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_skep"));
-    let output = command.args(words).env("SKEP_SOCKET", socket).output().unwrap();
+    let output = command
+        .args(words)
+        .env("SKEP_SOCKET", socket)
+        .envs(skep_testkit::command::NO_IMAGE_LOOKUPS)
+        .output()
+        .unwrap();
     assert!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }

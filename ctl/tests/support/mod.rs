@@ -20,6 +20,7 @@ pub fn transcript(socket: &Path, arguments: &[&str], input: impl AsRef<[u8]>) ->
         .env_remove("SKEP_TIMEOUT")
         .env_remove("SKEP_JOIN_TOKEN")
         .env("SKEP_SOCKET", socket)
+        .envs(skep_testkit::command::NO_IMAGE_LOOKUPS)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

@@ -63,6 +63,7 @@ fn an_env_file_of_thousands_of_lines_is_read_within_seconds() {
         .args(["-c", r#"ulimit -t 5; exec "$0" service create --detach --env-file "$1" nginx"#])
         .args([env!("CARGO_BIN_EXE_skep"), &daemon.file("app.env", &lines)])
         .env("SKEP_SOCKET", daemon.socket())
+        .envs(skep_testkit::command::NO_IMAGE_LOOKUPS)
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");

@@ -123,6 +123,7 @@ fn a_duration_in_m_is_refused_by_every_command() {
 fn with_variable(daemon: &FakeDaemon, variable: (&str, &str), arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_skep"))
         .env_clear()
+        .envs(skep_testkit::command::NO_IMAGE_LOOKUPS)
         .env(variable.0, variable.1)
         .args(arguments)
         .arg("--socket")

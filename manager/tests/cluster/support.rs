@@ -136,7 +136,12 @@ pub fn skep(manager: &Skepd, words: &[&str]) -> Output {
     let program = skepd().with_file_name("skep");
     assert!(program.is_file(), "skep is not built: `cargo build -p skep`, or test the workspace");
     let mut command = Command::new(program);
-    command.args(words).env_clear().env("SKEP_SOCKET", manager.control()).stdin(Stdio::null());
+    command
+        .args(words)
+        .env_clear()
+        .env("SKEP_SOCKET", manager.control())
+        .envs(skep_testkit::command::NO_IMAGE_LOOKUPS)
+        .stdin(Stdio::null());
     block_in_place(|| command.output()).unwrap()
 }
 

@@ -26,7 +26,12 @@ pub fn text(output: &[u8]) -> String {
 
 fn command(manager: &Skepd, words: &[&str]) -> Command {
     let mut command = Command::new(program());
-    command.args(words).env_clear().env("SKEP_SOCKET", manager.control()).stdin(Stdio::null());
+    command
+        .args(words)
+        .env_clear()
+        .env("SKEP_SOCKET", manager.control())
+        .envs(skep_testkit::command::NO_IMAGE_LOOKUPS)
+        .stdin(Stdio::null());
     command
 }
 

@@ -1,0 +1,200 @@
+//! The credentials that `docker login` saved: in Docker's `config.json`, or in a credential helper.
+
+use std::{
+    collections::HashMap,
+    io::{Read as _, Write as _},
+    path::PathBuf,
+    process::{Command, Stdio},
+    sync::{Mutex, PoisonError, mpsc},
+    time::Duration,
+};
+
+use base64::{
+    Engine as _,
+    prelude::{BASE64_STANDARD, BASE64_URL_SAFE},
+};
+use serde_json::{Value, json};
+use skep_proto::swarmkit::container_spec::PullOptions;
+use skep_shapes::image::{DOCKER_HUB_LOGIN, ImageReference};
+use zeroize::Zeroizing;
+
+use crate::{errors::Failure, input};
+
+/// Long enough to confirm a keychain's prompt, and short enough that a helper cannot block a script.
+const HELPER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The user name with which a helper marks its secret as an identity token.
+const TOKEN_USER: &str = "<token>";
+
+/// Credentials in the format of the header `X-Registry-Auth`, if there are any. Errors never contain credentials.
+type Auth = Result<Option<Zeroizing<String>>, String>;
+
+/// The credentials of `docker login`.
+pub struct Credentials {
+    path: PathBuf,
+    config: Value,
+    /// By registry, so that a helper runs once for all services of a stack.
+    cache: Mutex<HashMap<String, Auth>>,
+}
+
+impl Credentials {
+    /// Reads Docker's `config.json`.
+    pub fn read() -> Result<Credentials, Failure> {
+        let path = docker_config();
+        let text = input::text(&path)?;
+        let config = serde_json::from_str(&text)
+            .map_err(|_| Failure::Invalid(format!("{}: invalid JSON", path.display())))?;
+        Ok(Credentials { path, config, cache: Mutex::default() })
+    }
+
+    /// Whether there are credentials for the registry of this image. They may be unreadable.
+    pub fn has_image(&self, image: &str) -> bool {
+        !matches!(self.auth(image), Ok(None))
+    }
+
+    /// Returns the credentials for the registry of this image, in the format that engines expect.
+    pub fn of_image(&self, image: &str) -> Result<PullOptions, Failure> {
+        let registry = registry(image);
+        let missing = || format!("no credentials for {registry}; run 'docker login {registry}'");
+        let auth = self.auth(image).and_then(|auth| auth.ok_or_else(missing));
+        let auth =
+            auth.map_err(|why| Failure::Invalid(format!("{}: {why}", self.path.display())))?;
+        Ok(PullOptions { registry_auth: auth.to_string() })
+    }
+
+    /// Returns the credentials for the registry of this image. Blocks while a helper runs.
+    pub(super) fn auth(&self, image: &str) -> Auth {
+        let registry = registry(image);
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        cache.entry(registry.to_owned()).or_insert_with(|| auth(&self.config, registry)).clone()
+    }
+}
+
+/// The path of Docker's `config.json`.
+fn docker_config() -> PathBuf {
+    let folder = std::env::var_os("DOCKER_CONFIG").filter(|f| !f.is_empty()).map(PathBuf::from);
+    let home = || PathBuf::from(std::env::var_os("HOME").unwrap_or_default()).join(".docker");
+    folder.unwrap_or_else(home).join("config.json")
+}
+
+/// The registry of an image, as `docker login` names it.
+fn registry(image: &str) -> &str {
+    ImageReference::parse(image).map_or(DOCKER_HUB_LOGIN, |image| image.login())
+}
+
+fn auth(config: &Value, registry: &str) -> Auth {
+    if let Some(auth) = from_file(config, registry)? {
+        return Ok(Some(auth));
+    }
+    let helper = config["credHelpers"].get(registry).or(config.get("credsStore"));
+    match helper.and_then(Value::as_str).filter(|helper| !helper.is_empty()) {
+        Some(helper) => from_helper(&format!("docker-credential-{helper}"), registry),
+        None => Ok(None),
+    }
+}
+
+fn from_file(config: &Value, registry: &str) -> Auth {
+    // Older clients saved a URL instead of the host.
+    let by_url = || {
+        let mut entries = config["auths"].as_object()?.iter();
+        entries.find(|(url, _)| url.split('/').nth(2) == Some(registry)).map(|(_, entry)| entry)
+    };
+    let Some(entry) = config["auths"].get(registry).or_else(by_url) else { return Ok(None) };
+    let Some(auth) = entry["auth"].as_str().filter(|auth| !auth.is_empty()) else {
+        return Ok(None);
+    };
+    let invalid =
+        || format!("invalid credentials for {registry}; run 'docker login {registry}' again");
+    let pair = Zeroizing::new(BASE64_STANDARD.decode(auth).map_err(|_| invalid())?);
+    let pair = std::str::from_utf8(&pair).map_err(|_| invalid())?;
+    let (username, password) = pair.split_once(':').ok_or_else(invalid)?;
+    let token = entry["identitytoken"].as_str().unwrap_or_default();
+    Ok(Some(encode(registry, username, password.trim_end_matches('\0'), token)))
+}
+
+fn from_helper(program: &str, registry: &str) -> Auth {
+    let output = run_helper(program, registry).map_err(|why| format!("{program}: {why}"))?;
+    if output.contains("credentials not found") {
+        return Ok(None);
+    }
+    let found: Value = serde_json::from_str(&output).unwrap_or_default();
+    match (found["Username"].as_str(), found["Secret"].as_str()) {
+        (_, Some("")) => Ok(None),
+        (Some(TOKEN_USER), Some(token)) => Ok(Some(encode(registry, "", "", token))),
+        (Some(username), Some(password)) => Ok(Some(encode(registry, username, password, ""))),
+        _ => Err(format!("{program} failed; run 'echo {registry} | {program} get' to see why")),
+    }
+}
+
+/// Returns the standard output of a credential helper.
+fn run_helper(program: &str, registry: &str) -> Result<Zeroizing<String>, String> {
+    let mut command = Command::new(program);
+    command.arg("get").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
+    let mut child = command.spawn().map_err(|error| format!("cannot run it: {error}"))?;
+    // If the helper exits without reading, its output shows the failure.
+    let _ = child.stdin.take().map(|mut stdin| stdin.write_all(registry.as_bytes()));
+    let (stdout, (sender, receiver)) = (child.stdout.take(), mpsc::channel());
+    std::thread::spawn(move || {
+        let mut output = Zeroizing::new(String::new());
+        let _ = stdout.map(|mut stdout| stdout.read_to_string(&mut output));
+        let _ = sender.send(output);
+    });
+    let output = receiver.recv_timeout(HELPER_TIMEOUT);
+    // It has usually exited already.
+    let _ = child.kill().and_then(|()| child.wait());
+    output.map_err(|_| format!("no answer within {HELPER_TIMEOUT:?}"))
+}
+
+fn encode(registry: &str, username: &str, password: &str, token: &str) -> Zeroizing<String> {
+    let credentials = json!({
+        "username": username,
+        "password": password,
+        "serveraddress": registry,
+        "identitytoken": token,
+    });
+    let text = Zeroizing::new(credentials.to_string());
+    Zeroizing::new(BASE64_URL_SAFE.encode(text.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_registry_is_the_host_of_an_image() {
+        for (image, expected) in [
+            ("nginx", DOCKER_HUB_LOGIN),
+            ("team/app:1", DOCKER_HUB_LOGIN),
+            ("docker.io/library/nginx", DOCKER_HUB_LOGIN),
+            ("registry.example.com/app", "registry.example.com"),
+            ("localhost:5000/app:1", "localhost:5000"),
+        ] {
+            assert_eq!(registry(image), expected, "{image}");
+        }
+    }
+
+    #[test]
+    fn credentials_are_those_that_docker_saved() {
+        let config = json!({
+            "auths": {
+                "r.example.com": { "auth": BASE64_STANDARD.encode("ann:s:cret") },
+                "https://old.example.com/v1/": { "auth": BASE64_STANDARD.encode("bob:x") },
+                "broken.example.com": { "auth": "%%%" },
+                "kept.example.com": {},
+            },
+            "credHelpers": { "kept.example.com": "not-installed" },
+        });
+        let saved = Credentials { path: "config.json".into(), config, cache: Mutex::default() };
+        let auth = saved.of_image("r.example.com/app").unwrap().registry_auth;
+        let found: Value = serde_json::from_slice(&BASE64_URL_SAFE.decode(auth).unwrap()).unwrap();
+        assert_eq!((&found["username"], &found["password"]), (&json!("ann"), &json!("s:cret")));
+        assert_eq!(found["serveraddress"], "r.example.com");
+        assert!(saved.has_image("old.example.com/app") && !saved.has_image("nginx"));
+        let refused = |image| saved.of_image(image).unwrap_err().to_string();
+        assert_eq!(
+            refused("other.example.com/app"),
+            "config.json: no credentials for other.example.com; run 'docker login other.example.com'"
+        );
+        assert!(refused("broken.example.com/app").contains("invalid credentials"));
+        assert!(refused("kept.example.com/app").contains("docker-credential-not-installed"));
+    }
+}

@@ -1,0 +1,88 @@
+//! Looks up many images at once, and gives up early on a registry that cannot be reached.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, OnceLock},
+};
+
+use futures::{StreamExt as _, stream};
+use skep_proto::swarmkit::Platform;
+use skep_registry::{Distribution, Registry};
+use skep_shapes::image::ImageReference;
+
+use super::Credentials;
+
+/// Maximum number of registries that are asked concurrently.
+const REGISTRIES_MAX: usize = 32;
+/// Maximum number of concurrent lookups in one registry.
+const LOOKUPS_MAX: usize = 8;
+
+/// What Docker's CLI writes into a spec for an image.
+#[derive(Clone)]
+pub struct Pinned {
+    /// The image with its digest.
+    pub image: String,
+    /// Empty if the registry reports none.
+    pub platforms: Vec<Platform>,
+}
+
+/// The result of a lookup, or the cause of its failure.
+pub type Lookup = Result<Pinned, String>;
+
+/// Looks up each image. Invalid references are left out: the manager rejects them with its own error.
+pub async fn look_up(images: BTreeSet<&str>) -> BTreeMap<String, Lookup> {
+    let mut by_registry: BTreeMap<&str, Vec<(&str, ImageReference)>> = BTreeMap::new();
+    for name in images {
+        let Some(image) = ImageReference::parse(name) else { continue };
+        by_registry.entry(image.registry()).or_default().push((name, image));
+    }
+    // Public images need no `config.json`.
+    let saved = Credentials::read().ok().map(Arc::new);
+    let lookups = by_registry.values().map(|images| in_registry(images, saved.clone()));
+    let lookups = Vec::from_iter(lookups);
+    stream::iter(lookups).buffer_unordered(REGISTRIES_MAX).flat_map(stream::iter).collect().await
+}
+
+async fn in_registry(
+    images: &[(&str, ImageReference<'_>)],
+    saved: Option<Arc<Credentials>>,
+) -> Vec<(String, Lookup)> {
+    let Some((first_name, first)) = images.first() else { return Vec::new() };
+    let registry = Registry::of(first);
+    let first_name = (*first_name).to_owned();
+    let auth = tokio::task::spawn_blocking(move || saved.map_or(Ok(None), |s| s.auth(&first_name)));
+    let auth = auth.await.unwrap_or_else(|error| Err(error.to_string()));
+    let header = auth.as_ref().ok().and_then(Option::as_ref);
+    let credentials = header.and_then(|header| skep_registry::Credentials::read(header));
+    let unreachable = OnceLock::<String>::new();
+    let (registry, auth, credentials, unreachable) = (&registry, &auth, &credentials, &unreachable);
+    let lookups = Vec::from_iter(images.iter().map(|(name, image)| async move {
+        if let Some(cause) = unreachable.get() {
+            return ((*name).to_owned(), Err(cause.clone()));
+        }
+        let lookup = match (registry.inspect(image, credentials.as_ref()).await, auth) {
+            (Ok(found), _) => Ok(pinned(name, image, found)),
+            (Err(error), _) if error.is_unreachable() => {
+                Err(unreachable.get_or_init(|| error.to_string()).clone())
+            }
+            (Err(error), Err(why)) => Err(format!("{error}; {why}")),
+            (Err(error), Ok(_)) => Err(error.to_string()),
+        };
+        ((*name).to_owned(), lookup)
+    }));
+    stream::iter(lookups).buffer_unordered(LOOKUPS_MAX).collect().await
+}
+
+fn pinned(name: &str, image: &ImageReference, found: Distribution) -> Pinned {
+    let platforms = found.platforms.into_iter().flatten().map(|platform| {
+        // Images say `arm` where nodes say `armv7l` or similar, so Docker's CLI accepts any architecture for them.
+        let is_arm = platform.architecture.eq_ignore_ascii_case("arm");
+        let architecture = if is_arm { String::new() } else { platform.architecture };
+        Platform { architecture, os: platform.os }
+    });
+    let image = match image.digest {
+        Some(_) => name.to_owned(),
+        None => image.with_digest(&found.descriptor.digest),
+    };
+    Pinned { image, platforms: platforms.collect() }
+}

@@ -1,0 +1,199 @@
+//! `service create` and `service update` pin images to the digests in a real registry.
+
+use std::{
+    io::{BufRead as _, BufReader},
+    net::TcpListener,
+    process::Command,
+};
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use serde_json::{Value, json};
+use skep_testkit::requirements::{missing_programs, skipped};
+
+use crate::{
+    docker_registry::{ACCOUNT, DOCKER_IMAGE, DockerRegistry, OCI_IMAGE},
+    skepd::{Daemon, text},
+};
+
+/// A swarm whose user is logged in to a registry.
+struct Setup {
+    daemon: Daemon,
+    registry: DockerRegistry,
+}
+
+impl Setup {
+    fn start() -> Option<Setup> {
+        let setup = Setup { registry: DockerRegistry::start()?, daemon: Daemon::init() };
+        setup.log_in(ACCOUNT);
+        Some(setup)
+    }
+
+    fn log_in(&self, account: &str) {
+        let auth = json!({ "auth": BASE64_STANDARD.encode(account) });
+        let config = json!({ "auths": { &self.registry.addr: auth } });
+        self.daemon.write("config.json", &config.to_string());
+    }
+
+    /// Runs a shell command with lookups turned on. `$APP` is the repository. Returns its output and exit code.
+    fn run(&self, command: &str) -> (String, i32) {
+        let output = self.daemon.run(&format!(
+            "export SKEP_RESOLVE_IMAGE= SKEP_ENGINE_CONFIG=. DOCKER_CONFIG=. APP={}/app; {command}",
+            self.registry.addr
+        ));
+        (text(&output), output.status.code().unwrap())
+    }
+
+    /// Runs a command that has to succeed without a warning.
+    fn succeed(&self, command: &str) -> String {
+        let (output, code) = self.run(command);
+        assert!(code == 0 && !output.contains("Warning"), "{command}: {output}");
+        output
+    }
+
+    /// Runs a command that has to succeed with one warning.
+    fn warn(&self, command: &str) -> String {
+        let (output, code) = self.run(command);
+        assert_eq!((code, output.matches("Warning").count()), (0, 1), "{command}: {output}");
+        output
+    }
+
+    fn service(&self, name: &str) -> Value {
+        let output = self.succeed(&format!("skep service inspect {name}"));
+        serde_json::from_str::<Value>(&output).unwrap()[0].take()
+    }
+
+    /// The image of a service without its repository, and its platforms.
+    fn pinned(&self, name: &str) -> (String, Value) {
+        let task = &self.service(name)["Spec"]["TaskTemplate"];
+        let image = task["ContainerSpec"]["Image"].as_str().unwrap();
+        let image = image.strip_prefix(&format!("{}/app", self.registry.addr)).unwrap();
+        (image.to_owned(), task["Placement"]["Platforms"].clone())
+    }
+}
+
+fn at(tag: &str, descriptor: &Value) -> String {
+    format!("{tag}@{}", descriptor["digest"].as_str().unwrap())
+}
+
+fn linux(architecture: &str) -> Value {
+    json!([{ "Architecture": architecture, "OS": "linux" }])
+}
+
+#[test]
+fn an_update_deploys_a_tag_that_was_pushed_again() {
+    let Some(setup) = Setup::start() else { return };
+    let first = at(":latest", &setup.registry.push_image("latest", DOCKER_IMAGE, "amd64", 1));
+    assert!(setup.succeed("skep service create --dry-run --name web $APP").contains(&first));
+    setup.succeed("skep service create -d --name web $APP");
+    assert_eq!(setup.pinned("web"), (first.clone(), linux("amd64")));
+    setup.succeed("skep service update -d --image $APP web");
+    assert_eq!(setup.service("web")["PreviousSpec"], Value::Null);
+
+    let second = at(":latest", &setup.registry.push_image("latest", DOCKER_IMAGE, "arm64", 2));
+    setup.succeed("skep service update -d --force web");
+    assert!(setup.succeed("skep service update --dry-run --image $APP web").contains(&second));
+    assert_eq!(setup.pinned("web").0, first);
+    setup.succeed("skep service update -d --image $APP:latest web");
+    assert_eq!(setup.pinned("web"), (second, linux("arm64")));
+
+    setup.succeed(&format!("skep service create -d --name old $APP{first}"));
+    assert_eq!(setup.pinned("old"), (first, linux("amd64")));
+    setup.succeed("skep service create -d --name flag --no-resolve-image $APP");
+    setup.succeed("SKEP_RESOLVE_IMAGE=never skep service create -d --name variable $APP");
+    for name in ["flag", "variable"] {
+        assert_eq!(setup.pinned(name), (String::new(), Value::Null));
+    }
+}
+
+#[test]
+fn images_and_platforms_are_those_that_the_docker_cli_writes() {
+    let Some(setup) = Setup::start() else { return };
+    let index =
+        setup.registry.push_index("multi", &["linux/amd64", "linux/arm", "unknown/unknown"]);
+    let oci = setup.registry.push_image("oci", OCI_IMAGE, "amd64", 1);
+    let single = setup.registry.push_image("single", DOCKER_IMAGE, "s390x", 1);
+    let platforms = json!([linux("amd64")[0], { "OS": "linux" }, { "Architecture": "unknown", "OS": "unknown" }]);
+    let cases = [
+        ("multi", index, platforms),
+        ("oci", oci, Value::Null),
+        ("single", single, linux("s390x")),
+    ];
+    for (tag, descriptor, platforms) in &cases {
+        setup.succeed(&format!("skep service create -d --name {tag} $APP:{tag}"));
+        assert_eq!(setup.pinned(tag), (at(&format!(":{tag}"), descriptor), platforms.clone()));
+    }
+    if skipped(missing_programs("comparisons with Docker's CLI", &["docker"])) {
+        return;
+    }
+    for (tag, ..) in cases {
+        setup.succeed(&format!(
+            "docker -H unix://$PWD/docker.sock service create -d --with-registry-auth --name docker-{tag} $APP:{tag}"
+        ));
+        assert_eq!(setup.pinned(&format!("docker-{tag}")), setup.pinned(tag));
+        let update = format!("skep service update --dry-run --image $APP:{tag} docker-{tag}");
+        assert!(setup.succeed(&update).starts_with("No changes."));
+    }
+}
+
+#[test]
+fn a_failed_lookup_leaves_the_image_as_written() {
+    let Some(setup) = Setup::start() else { return };
+    setup.registry.push_image("latest", DOCKER_IMAGE, "amd64", 1);
+    let output = setup.warn("skep service create -d --name missing $APP:missing");
+    assert!(output.contains("manifest unknown"), "{output}");
+    setup.log_in("ann:wrong");
+    let output = setup.warn("skep service create -d --name web $APP");
+    assert!(output.contains("unauthorized") && !output.contains("wrong"), "{output}");
+    assert_eq!(setup.pinned("web"), (String::new(), Value::Null));
+}
+
+#[test]
+fn an_unreachable_registry_restarts_nothing_unless_forced() {
+    let Some(mut setup) = Setup::start() else { return };
+    let image = at(":latest", &setup.registry.push_image("latest", DOCKER_IMAGE, "amd64", 1));
+    setup.succeed("skep service create -d --name web $APP");
+    setup.registry.stop();
+    let (output, code) = setup.run("skep service update -d --image $APP web");
+    assert!(code == 1 && output.starts_with("Error: cannot check"), "{output}");
+    assert_eq!(setup.service("web")["PreviousSpec"], Value::Null);
+
+    let output = setup.warn("skep service update -d --image $APP --replicas 2 web");
+    assert!(output.contains("keeps its current digest"), "{output}");
+    assert_eq!(setup.service("web")["Spec"]["Mode"]["Replicated"]["Replicas"], 2);
+    assert_eq!(setup.pinned("web"), (image, linux("amd64")));
+
+    setup.warn("skep service update -d --image $APP --force web");
+    assert_eq!(setup.pinned("web").0, "");
+}
+
+#[test]
+fn a_credential_helper_supplies_the_password() {
+    let Some(setup) = Setup::start() else { return };
+    let image = at(":latest", &setup.registry.push_image("latest", DOCKER_IMAGE, "amd64", 1));
+    setup.daemon.write("config.json", r#"{"credsStore": "test"}"#);
+    let output = setup.warn("skep service create --dry-run $APP");
+    assert!(output.contains("docker-credential-test: cannot run it"), "{output}");
+
+    let script = r#"#!/bin/sh
+[ "$1 $(cat)/app" = "get $APP" ] && echo '{"Username": "ann", "Secret": "secret"}'"#;
+    setup.daemon.write("script", script);
+    setup.succeed("install script docker-credential-test");
+    setup.succeed("PATH=$PWD:$PATH skep service create -d --name web --with-registry-auth $APP");
+    assert_eq!(setup.pinned("web").0, image);
+}
+
+#[test]
+fn lookups_use_the_proxy_in_the_environment() {
+    let daemon = Daemon::init();
+    let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut skep = Command::new(crate::skepd::SKEP);
+    skep.args(["service", "create", "--detach", "registry.test/app"]).env_clear();
+    skep.env("SKEP_SOCKET", daemon.socket()).env("SKEP_ENGINE_CONFIG", daemon.folder());
+    skep.env("HTTPS_PROXY", format!("http://{}", proxy.local_addr().unwrap()));
+    let request = std::thread::spawn(move || {
+        BufReader::new(proxy.accept().unwrap().0).lines().next().unwrap().unwrap()
+    });
+    let output = skep.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(request.join().unwrap(), "CONNECT registry.test:443 HTTP/1.1");
+}

@@ -3,9 +3,12 @@
 use std::{error::Error, net::IpAddr, sync::Arc};
 
 use bytes::Bytes;
-use http::{HeaderMap, Request, StatusCode};
+use http::{
+    HeaderMap, Method, Request, StatusCode,
+    header::{AUTHORIZATION, LOCATION},
+};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
-use reqwest::{Url, redirect};
+use reqwest::{RequestBuilder, Url, redirect};
 
 use crate::{RegistryError, dns, manifest, settings::Settings};
 
@@ -13,7 +16,6 @@ use crate::{RegistryError, dns, manifest, settings::Settings};
 const BODY_BYTES_MAX: usize = 4 << 20;
 /// Maximum number of redirects of one request.
 const REDIRECTS_MAX: usize = 5;
-const UNSAFE_URL: &str = "the registry refers to a URL that is not safe to follow";
 
 /// Sends the requests for one registry, and reuses their connections.
 pub struct Client {
@@ -31,14 +33,13 @@ pub struct Response {
 }
 
 /// Which URLs a registry may refer to.
-#[derive(Clone, Copy)]
 struct Trust {
     allows_http: bool,
     allows_loopback: bool,
 }
 
 impl Trust {
-    fn allows(self, url: &Url) -> bool {
+    fn allows(&self, url: &Url) -> bool {
         let is_encrypted = url.scheme() == "https";
         (is_encrypted || self.allows_http && url.scheme() == "http")
             && (self.allows_loopback || !is_loopback(url))
@@ -68,8 +69,7 @@ impl Client {
         let mut builder = reqwest::Client::builder()
             .user_agent(concat!("skep/", env!("CARGO_PKG_VERSION")))
             .dns_resolver(Arc::new(dns::Resolver))
-            .redirect(redirect_policy(trust))
-            .referer(false)
+            .redirect(redirect::Policy::none())
             .tls_certs_only(certificates.roots)
             .tls_danger_accept_invalid_certs(is_insecure)
             .no_proxy();
@@ -89,22 +89,47 @@ impl Client {
         self.trust.allows_http
     }
 
-    /// Sends a request and reads the response. A redirect keeps the `Authorization` header only within the same origin.
+    /// Sends a request, and follows the redirects of a GET. The `Authorization` header is dropped when they leave the origin.
+    ///
+    /// reqwest's own policy would send the header again at a second redirect within the other origin.
     pub async fn send(&self, request: Request<Bytes>) -> Result<Response, RegistryError> {
-        let host = request.uri().host().unwrap_or_default().to_owned();
-        let failed =
-            |error: &(dyn Error + 'static)| RegistryError::unreachable(&host, root_cause(error));
-        let request = reqwest::Request::try_from(request).map_err(|error| failed(&error))?;
-        let url = request.url().clone();
-        if !self.trust.allows(&url) {
-            return Err(RegistryError::invalid(&url, UNSAFE_URL));
-        }
-        let response = self.http.execute(request).await.map_err(|error| {
-            match error.is_redirect() || error.is_builder() {
-                true => RegistryError::invalid(&url, root_cause(&error)),
-                false => failed(&error),
+        let (mut head, body) = request.into_parts();
+        let mut url =
+            Url::parse(&head.uri.to_string()).map_err(|error| RegistryError::Invalid {
+                host: head.uri.host().unwrap_or_default().to_owned(),
+                why: error.to_string(),
+            })?;
+        for _ in 0..=REDIRECTS_MAX {
+            let request = self.http.request(head.method.clone(), url.clone());
+            let request = request.headers(head.headers.clone()).body(body.clone());
+            let response = self.send_once(&url, request).await?;
+            let is_followed = response.status.is_redirection() && head.method == Method::GET;
+            let Some(location) = response.headers.get(LOCATION).filter(|_| is_followed) else {
+                return Ok(response);
+            };
+            let next = location.to_str().ok().and_then(|location| url.join(location).ok());
+            let next = next.ok_or_else(|| RegistryError::invalid(&url, "invalid redirect URL"))?;
+            if next.origin() != url.origin() {
+                head.headers.remove(AUTHORIZATION);
             }
-        })?;
+            url = next;
+        }
+        Err(RegistryError::invalid(&url, "too many redirects"))
+    }
+
+    async fn send_once(
+        &self,
+        url: &Url,
+        request: RequestBuilder,
+    ) -> Result<Response, RegistryError> {
+        if !self.trust.allows(url) {
+            let why = "the registry refers to a URL that is not safe to follow";
+            return Err(RegistryError::invalid(url, why));
+        }
+        let host = url.host_str().unwrap_or_default();
+        let failed =
+            |error: &(dyn Error + 'static)| RegistryError::unreachable(host, root_cause(error));
+        let response = request.send().await.map_err(|error| failed(&error))?;
         let url = response.url().clone();
         let (head, body) = http::Response::from(response).into_parts();
         let body = Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(|error| {
@@ -130,18 +155,6 @@ impl Response {
                 .unwrap_or_else(|| format!("the response has status {}", self.status)),
         })
     }
-}
-
-fn redirect_policy(trust: Trust) -> redirect::Policy {
-    redirect::Policy::custom(move |attempt| {
-        if attempt.previous().len() > REDIRECTS_MAX {
-            attempt.error("too many redirects")
-        } else if !trust.allows(attempt.url()) {
-            attempt.error(UNSAFE_URL)
-        } else {
-            attempt.follow()
-        }
-    })
 }
 
 fn is_loopback(url: &Url) -> bool {

@@ -1,4 +1,4 @@
-//! Times as Docker's JSON has them, and as people say them: "3 minutes ago".
+//! Times in Docker's JSON format, and relative times such as "3 minutes ago".
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -71,7 +71,7 @@ pub fn timestamp(seconds: i64) -> String {
     Timestamp { seconds, nanos: 0 }.to_string()
 }
 
-/// A span of time in its largest unit.
+/// Formats a duration in its largest unit.
 fn span(seconds: u64) -> String {
     const MINUTE: u64 = 60;
     const HOUR: u64 = 60 * MINUTE;

@@ -17,5 +17,5 @@ pub use key::{
     JOIN_TOKEN_PREFIX, UNLOCK_KEY_PREFIX, find_key, key_line, read_key, read_line,
     read_prefixed_key,
 };
-pub use text::{TEXT_BYTES_MAX, TextError, decode, read, to_utf8, trimmed};
+pub use text::{TEXT_BYTES_MAX, TextError, decode, decode_keeping_crlf, read, to_utf8, trimmed};
 pub use variables::without_empty_variables;

@@ -50,13 +50,18 @@ pub fn read(source: impl Read) -> Result<Zeroizing<Vec<u8>>, TextError> {
 
 /// Decodes a text, removes a byte-order mark, and converts line ends to `\n`.
 pub fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
+    Ok(Zeroizing::new(decode_keeping_crlf(bytes)?.replace("\r\n", "\n")))
+}
+
+/// Like [`decode`], but leaves `\r\n` unchanged.
+pub fn decode_keeping_crlf(bytes: &[u8]) -> Result<Zeroizing<String>, TextError> {
     let bytes = to_utf8(bytes)?;
     let text = std::str::from_utf8(&bytes)
         .map_err(|error| TextError::Encoding { line: line_at(&bytes, error.valid_up_to()) })?;
     if let Some(at) = text.find('\0') {
         return Err(TextError::Binary { line: line_at(text.as_bytes(), at) });
     }
-    Ok(Zeroizing::new(text.replace("\r\n", "\n")))
+    Ok(Zeroizing::new(text.to_owned()))
 }
 
 /// Removes a byte-order mark, and converts UTF-16 to UTF-8. Other encodings are left unchanged, because PEM files may

@@ -1,25 +1,29 @@
-//! What is wrong with a file, and what a swarm cannot do with it.
+//! Errors and warnings about Compose files.
 
 use std::fmt::{self, Display, Formatter};
 
-use crate::tree::Place;
+use crate::tree::SourceLocation;
 
 /// Why files cannot be used. The text names the file and the line, and says what to write instead.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Error {
-    /// As the user named it; empty if the error belongs to no file.
+    /// The path as the user gave it; empty if the error is not about a file.
     pub file: String,
-    /// Counted from 1; 0 if the error belongs to no line.
+    /// The line, counted from 1; 0 if the error is not about a line.
     pub line: usize,
     pub cause: String,
 }
 
-/// A longer cause quotes a value of the file, whose beginning and end are enough.
+/// Maximum length of a cause. A longer one quotes a long value, so its middle is cut.
 const CAUSE_CHARS_MAX: usize = 500;
 
 impl Error {
-    pub(crate) fn at(place: &Place, cause: impl Into<String>) -> Error {
-        Error { file: place.file.name.clone(), line: place.line, cause: shortened(cause.into()) }
+    pub(crate) fn at(location: &SourceLocation, cause: impl Into<String>) -> Error {
+        Error::on_line(&location.file.name, location.line, cause)
+    }
+
+    pub(crate) fn on_line(file: &str, line: usize, cause: impl Into<String>) -> Error {
+        Error { file: file.into(), line, cause: shortened(cause.into()) }
     }
 
     pub(crate) fn in_file(file: impl Into<String>, cause: impl Into<String>) -> Error {
@@ -40,19 +44,19 @@ fn shortened(cause: String) -> String {
 
 impl Display for Error {
     fn fmt(&self, out: &mut Formatter) -> fmt::Result {
-        write_place(out, &self.file, self.line)?;
+        write_location(out, &self.file, self.line)?;
         out.write_str(&self.cause)
     }
 }
 
-/// Something in a file that does not do what it says, because a swarm has no place for it or because the file says
-/// something else than it seems to.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A warning about a field that swarm mode does not support, or about a value that is probably not what its author
+/// intended.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Note {
     pub file: String,
-    /// Counted from 1.
+    /// The line, counted from 1.
     pub line: usize,
-    /// Where it stands, such as `services.web.build`.
+    /// The path of the field, such as `services.web.build`, or the name of a variable in an env file.
     pub field: String,
     pub reason: String,
     /// What to write instead. Empty if there is nothing.
@@ -61,14 +65,14 @@ pub struct Note {
 
 impl Note {
     pub(crate) fn new(
-        place: &Place,
+        location: &SourceLocation,
         field: impl Into<String>,
         reason: impl Into<String>,
         instead: impl Into<String>,
     ) -> Note {
         Note {
-            file: place.file.name.clone(),
-            line: place.line,
+            file: location.file.name.clone(),
+            line: location.line,
             field: field.into(),
             reason: reason.into(),
             instead: instead.into(),
@@ -78,7 +82,7 @@ impl Note {
 
 impl Display for Note {
     fn fmt(&self, out: &mut Formatter) -> fmt::Result {
-        write_place(out, &self.file, self.line)?;
+        write_location(out, &self.file, self.line)?;
         write!(out, "{}: {}", self.field, self.reason)?;
         if !self.instead.is_empty() {
             write!(out, "; {}", self.instead)?;
@@ -87,7 +91,7 @@ impl Display for Note {
     }
 }
 
-fn write_place(out: &mut Formatter, file: &str, line: usize) -> fmt::Result {
+fn write_location(out: &mut Formatter, file: &str, line: usize) -> fmt::Result {
     match (file, line) {
         ("", _) => Ok(()),
         (file, 0) => write!(out, "{file}: "),

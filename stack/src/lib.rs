@@ -1,14 +1,15 @@
 //! Compose files, and the objects of a swarm that they describe.
 //!
-//! [`load`] reads the files of a [`Source`] into a [`Project`]; [`Project::objects`] makes what `docker stack deploy` would
-//! make of it, so that either tool can go on with a stack of the other.
+//! [`load`] reads the files of a [`Source`] into a [`Project`]. [`Project::objects`] builds the same objects as
+//! `docker stack deploy`, so either tool can update a stack that the other created.
 //!
-//! `tree` has the text as a tree in which everything knows its file and line, `source` reads, merges and completes such trees,
-//! `fields` lists every field of the Compose specification and what becomes of it, `forms` reads single values, and `objects`
-//! makes the messages. Nothing here talks to a swarm or prints.
+//! `tree` parses YAML and keeps source locations, `source` reads, interpolates and merges files, `fields` lists every field
+//! of the Compose specification and its support, `forms` parses single values, `objects` builds the protobuf messages, and
+//! `budget` limits expansion. The crate makes no requests and prints nothing.
 
 #![forbid(unsafe_code)]
 
+mod budget;
 mod error;
 pub mod fields;
 mod forms;

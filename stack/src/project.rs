@@ -1,8 +1,10 @@
 //! An application as its files describe it.
 
+use std::collections::HashMap;
+
 use crate::{
     Error, Note, Objects, objects,
-    source::Variables,
+    source::{Resolved, Variables},
     tree::{Node, to_yaml},
 };
 
@@ -11,6 +13,8 @@ pub struct Project {
     pub(crate) tree: Node,
     pub(crate) notes: Vec<Note>,
     pub(crate) variables: Variables,
+    /// The error is kept for [`Project::objects`], because the merged file can be printed without its env files.
+    pub(crate) resolved: Result<HashMap<String, Resolved>, Error>,
     pub(crate) unused_profiles: Vec<String>,
 }
 
@@ -25,7 +29,7 @@ impl Project {
         self.tree.get("name")?.as_text()
     }
 
-    /// What does not do what it says, in the order of files and lines.
+    /// The warnings, sorted by file and line.
     pub fn notes(&self) -> &[Note] {
         &self.notes
     }
@@ -35,7 +39,7 @@ impl Project {
         to_yaml(&self.tree)
     }
 
-    /// The objects of a swarm that the application consists of, for a stack of the given name.
+    /// Builds the swarm objects for the stack of the given name.
     pub fn objects(&self, stack: &str) -> Result<Objects, Error> {
         objects::make(self, stack)
     }

@@ -1,4 +1,4 @@
-//! The fields of a Compose file: which there are, and what a swarm makes of them.
+//! The fields of a Compose file, and how each is supported.
 //!
 //! [`FIELDS`] is the only list of them. Errors about unknown fields, notes about fields that have no effect, and the table in
 //! docs/stacks.md come from it.
@@ -11,22 +11,22 @@ pub use notes::notes;
 pub use table::FIELDS;
 pub use tree::check;
 
-/// A field, and what becomes of it.
+/// A field and its support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Field {
-    /// Such as `services.*.image`.
+    /// The path of the field, such as `services.*.image`.
     pub path: &'static str,
     pub support: Support,
 }
 
-/// Compared with `docker stack deploy`.
+/// How a field is supported, compared with `docker stack deploy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Support {
-    /// Does the same.
+    /// Both tools treat it the same.
     Same,
-    /// Docker refuses or ignores it. The text says what is worth knowing, if anything.
+    /// Skep supports it, and Docker rejects or ignores it. The string is an optional remark.
     More(&'static str),
-    /// Has no effect.
+    /// Swarm mode does not support it, so it has no effect.
     Impossible {
         why: &'static str,
         /// What to write instead, if there is something.

@@ -1,22 +1,23 @@
-//! Notes about what a file says and a swarm does not do.
+//! Finds the fields and values that need a warning.
 
-use super::{Support, tree::Known};
+use super::{Support, tree::FieldTree};
 use crate::{
     Note,
-    forms::{Entry, port, security},
-    tree::{Node, Text, Value, as_go_prints_it},
+    forms::{Entry, port, security, tmpfs},
+    tree::{Node, Text, Value, canonical},
 };
 
-/// Everything in a merged file that has no effect, or another one than it seems to have.
+/// The notes for everything in a merged file that has no effect, or an unexpected one.
 pub fn notes(tree: &Node) -> Vec<Note> {
     let mut notes = Vec::new();
-    add(&Entry::root(tree), Known::all(), &mut notes);
+    add(&Entry::root(tree), FieldTree::all(), &mut notes);
     let services = Entry::root(tree).get("services");
     let services = services.as_ref().and_then(|services| services.entries().ok());
     for (_, service) in services.into_iter().flatten() {
         add_restart(&service, &mut notes);
         add_addresses(&service, &mut notes);
         add_security(&service, &mut notes);
+        add_tmpfs(&service, &mut notes);
         for field in ["environment", "labels"] {
             add_numbers(&service, field, &mut notes);
         }
@@ -24,10 +25,10 @@ pub fn notes(tree: &Node) -> Vec<Note> {
     notes
 }
 
-fn add(entry: &Entry, known: &Known, notes: &mut Vec<Note>) {
+fn add(entry: &Entry, known: &FieldTree, notes: &mut Vec<Note>) {
     if let Some(Support::Impossible { why, instead }) = known.field.map(|field| field.support) {
-        if !is_off(entry.node) {
-            notes.push(Note::new(entry.place(), &entry.path, why, instead));
+        if !is_unset(entry.node) {
+            notes.push(Note::new(entry.location(), &entry.path, why, instead));
         }
         return;
     }
@@ -42,8 +43,8 @@ fn add(entry: &Entry, known: &Known, notes: &mut Vec<Note>) {
     }
 }
 
-/// Whether a value asks for nothing.
-fn is_off(node: &Node) -> bool {
+/// Whether a value is empty or false.
+fn is_unset(node: &Node) -> bool {
     match &node.value {
         Value::Null => true,
         Value::Text(text) => matches!(text.text.as_str(), "" | "false" | "no" | "off"),
@@ -57,9 +58,9 @@ fn add_restart(service: &Entry, notes: &mut Vec<Note>) {
     if let (Some(restart), None) = (service.get("restart"), policy)
         && matches!(restart.node.as_text(), Some("no" | "false"))
     {
-        let reason = "a swarm starts tasks again that have ended";
+        let reason = "a swarm restarts tasks that exit";
         let instead = "write deploy.restart_policy.condition: none, or a job with deploy.mode: replicated-job";
-        notes.push(Note::new(restart.place(), &restart.path, reason, instead));
+        notes.push(Note::new(restart.location(), &restart.path, reason, instead));
     }
 }
 
@@ -71,7 +72,7 @@ fn add_addresses(service: &Entry, notes: &mut Vec<Note>) {
             let reason =
                 format!("the port is open on all addresses of a node, not only on {address}");
             let instead = "limit it with a firewall";
-            notes.push(Note::new(port.place(), &port.path, reason, instead));
+            notes.push(Note::new(port.location(), &port.path, reason, instead));
         }
     }
 }
@@ -82,23 +83,39 @@ fn add_security(service: &Entry, notes: &mut Vec<Note>) {
         if let Some(text) = option.node.as_text()
             && security::option(text).is_none()
         {
-            let reason = format!("the tasks of a swarm have no place for '{text}'");
-            notes.push(Note::new(option.place(), &option.path, reason, ""));
+            let reason = format!("'{text}' is not supported in swarm mode");
+            notes.push(Note::new(option.location(), &option.path, reason, ""));
         }
     }
 }
 
-/// Unquoted numbers that become other texts.
+fn add_tmpfs(service: &Entry, notes: &mut Vec<Note>) {
+    let Some(mounts) = service.get("tmpfs") else { return };
+    for text in mounts.texts().unwrap_or_default() {
+        let Ok(mount) = tmpfs::parse(&text) else { continue };
+        if !mount.unsupported.is_empty() {
+            let options = mount.unsupported.join(",");
+            let reason = format!(
+                "'{options}' is not supported in swarm mode, so {} is mounted without it",
+                mount.target
+            );
+            let instead = "use only size in bytes, mode, ro, exec and noexec";
+            notes.push(Note::new(mounts.location(), &mounts.path, reason, instead));
+        }
+    }
+}
+
+/// Warns of unquoted numbers and dates whose spelling changes.
 fn add_numbers(service: &Entry, field: &str, notes: &mut Vec<Note>) {
     let values = service.get(field);
     let values = values.as_ref().and_then(|values| values.entries().ok());
     for (_, value) in values.into_iter().flatten() {
         let Value::Text(Text { text, plain: true }) = &value.node.value else { continue };
-        let printed = as_go_prints_it(text);
+        let printed = canonical(text);
         if !printed.eq_ignore_ascii_case(text) {
-            let reason = format!("{text} is a number, so the value becomes {printed}");
+            let reason = format!("{text} is not a string in YAML, so the value becomes {printed}");
             let instead = format!("write \"{text}\" in quotes");
-            notes.push(Note::new(value.place(), &value.path, reason, instead));
+            notes.push(Note::new(value.location(), &value.path, reason, instead));
         }
     }
 }

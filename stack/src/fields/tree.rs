@@ -1,4 +1,4 @@
-//! The known fields as a tree, to walk along a file.
+//! The known fields as a tree, for validating a file.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
@@ -9,20 +9,20 @@ use crate::{
     tree::{Node, Value},
 };
 
-/// Stands for any name.
+/// Matches any name.
 const ANY: &str = "*";
-/// Begins the names of fields that are for other programs, or for anchors.
+/// The prefix of extension fields, which are ignored.
 const EXTENSION: &str = "x-";
 
-/// A field and those in it. One without others in it takes any value.
+/// A field and its children. A field without children accepts any value.
 #[derive(Default)]
-pub struct Known {
-    fields: BTreeMap<&'static str, Known>,
+pub struct FieldTree {
+    fields: BTreeMap<&'static str, FieldTree>,
     pub field: Option<&'static Field>,
 }
 
-static ALL: LazyLock<Known> = LazyLock::new(|| {
-    let mut all = Known::default();
+static ALL: LazyLock<FieldTree> = LazyLock::new(|| {
+    let mut all = FieldTree::default();
     for field in FIELDS {
         let mut known = &mut all;
         for name in field.path.split('.') {
@@ -33,13 +33,13 @@ static ALL: LazyLock<Known> = LazyLock::new(|| {
     all
 });
 
-impl Known {
-    pub fn all() -> &'static Known {
+impl FieldTree {
+    pub fn all() -> &'static FieldTree {
         &ALL
     }
 
     /// The field of this name.
-    pub fn get(&self, name: &str) -> Option<&Known> {
+    pub fn get(&self, name: &str) -> Option<&FieldTree> {
         self.fields.get(name).or_else(|| self.fields.get(ANY))
     }
 
@@ -54,7 +54,7 @@ impl Known {
         found.next()
     }
 
-    /// A field whose name is nearly this one.
+    /// Suggests a field with a similar name.
     fn similar(&self, name: &str) -> Option<&'static str> {
         let simple = |name: &str| name.to_ascii_lowercase().replace(['-', ' '], "_");
         let distance = |known: &&&str| strsim::damerau_levenshtein(known, &simple(name));
@@ -65,10 +65,10 @@ impl Known {
 
 /// Refuses fields that the specification does not have.
 pub fn check(tree: &Node) -> Result<(), Error> {
-    check_entry(&Entry::root(tree), Known::all())
+    check_entry(&Entry::root(tree), FieldTree::all())
 }
 
-fn check_entry(entry: &Entry, known: &Known) -> Result<(), Error> {
+fn check_entry(entry: &Entry, known: &FieldTree) -> Result<(), Error> {
     if known.fields.is_empty() {
         return Ok(());
     }
@@ -83,15 +83,15 @@ fn check_entry(entry: &Entry, known: &Known) -> Result<(), Error> {
     }
 }
 
-fn unknown(name: &str, value: &Entry, known: &Known) -> String {
+fn unknown(name: &str, value: &Entry, known: &FieldTree) -> String {
     let is_service = ["image", "build"].iter().any(|field| value.node.get(field).is_some());
     if is_service && known.fields.contains_key("services") {
         return "a service outside of 'services': indent it there".into();
     }
     match (known.similar(name), known.find(name)) {
-        (_, Some(path)) => format!("no such field: write {path}"),
-        (Some(similar), None) => format!("no such field: write '{similar}'"),
-        (None, None) => "no such field: remove it, or begin its name with 'x-'".into(),
+        (_, Some(path)) => format!("unknown field: write {path}"),
+        (Some(similar), None) => format!("unknown field: write '{similar}'"),
+        (None, None) => "unknown field: remove it, or begin its name with 'x-'".into(),
     }
 }
 
@@ -104,7 +104,8 @@ mod tests {
 
     fn checked(text: &str) -> Result<(), String> {
         let file = Arc::new(File { name: "compose.yaml".into(), folder: "/".into() });
-        check(&parse(text, &file).unwrap()[0]).map_err(|error| error.to_string())
+        check(&parse(text, &file, &mut Default::default()).unwrap()[0])
+            .map_err(|error| error.to_string())
     }
 
     #[test]
@@ -112,19 +113,19 @@ mod tests {
         for (text, error) in [
             (
                 "services:\n  web:\n    Image: a",
-                "compose.yaml:3: services.web.Image: no such field: write 'image'",
+                "compose.yaml:3: services.web.Image: unknown field: write 'image'",
             ),
             (
                 "services:\n  web:\n    enviroment: {}",
-                "compose.yaml:3: services.web.enviroment: no such field: write 'environment'",
+                "compose.yaml:3: services.web.enviroment: unknown field: write 'environment'",
             ),
             (
                 "services:\n  web:\n    replicas: 2",
-                "compose.yaml:3: services.web.replicas: no such field: write deploy.replicas",
+                "compose.yaml:3: services.web.replicas: unknown field: write deploy.replicas",
             ),
             (
                 "services:\n  web:\n    ports:\n      - target: 1\n        to: 2",
-                "compose.yaml:5: services.web.ports.to: no such field: remove it, or begin its name with 'x-'",
+                "compose.yaml:5: services.web.ports.to: unknown field: remove it, or begin its name with 'x-'",
             ),
             (
                 "web:\n  image: a",
@@ -136,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_users_are_no_fields() {
+    fn user_defined_names_are_not_checked() {
         let text = "x-a: 1\nservices:\n  any:\n    x-b: 1\n    environment: {any: 1}\n    ulimits: {any: 1}\n    logging: {driver: any, options: {any: 1}}";
         assert_eq!(checked(text), Ok(()));
     }

@@ -1,15 +1,15 @@
-//! A value with the path to it: reads it as what its field expects, and names both in errors.
+//! A node with its path. Converts the node to the type that its field expects, and names the path in errors.
 
-use std::{collections::BTreeMap, fmt::Display, str::FromStr};
+use std::{borrow::Cow, collections::BTreeMap, fmt::Display, str::FromStr};
 
 use skep_input::{duration, quantities};
 
 use crate::{
     error::Error,
-    tree::{Node, Place, Text, Value, as_go_prints_it},
+    tree::{Node, SourceLocation, Text, Value, canonical},
 };
 
-/// Names with their values; none for a name that stands alone.
+/// Values by name; `None` for a name without a value.
 pub type Pairs = BTreeMap<String, Option<String>>;
 
 #[derive(Clone)]
@@ -23,16 +23,16 @@ impl<'t> Entry<'t> {
         Entry { node, path: String::new() }
     }
 
-    pub fn place(&self) -> &'t Place {
-        &self.node.place
+    pub fn location(&self) -> &'t SourceLocation {
+        &self.node.location
     }
 
-    /// The error of this value.
+    /// An error with the location and path of this value.
     pub fn refuse(&self, cause: impl Display) -> Error {
         let path = &self.path;
         match path.is_empty() {
-            true => Error::at(self.place(), cause.to_string()),
-            false => Error::at(self.place(), format!("{path}: {cause}")),
+            true => Error::at(self.location(), cause.to_string()),
+            false => Error::at(self.location(), format!("{path}: {cause}")),
         }
     }
 
@@ -55,7 +55,7 @@ impl<'t> Entry<'t> {
         self.get(key).as_ref().map(read).transpose()
     }
 
-    /// Reads the value under `key`. Without one, it is that of the type.
+    /// Reads the value under `key`, or returns the default of the type.
     pub fn read_or_default<T: Default>(
         &self,
         key: &str,
@@ -83,7 +83,7 @@ impl<'t> Entry<'t> {
     }
 
     pub fn text(&self) -> Result<&'t str, Error> {
-        let refused = || self.refuse(format_args!("{}: write a text", self.node.kind()));
+        let refused = || self.refuse(format_args!("{}: write a string", self.node.kind()));
         self.node.as_text().ok_or_else(refused)
     }
 
@@ -91,7 +91,15 @@ impl<'t> Entry<'t> {
         self.text().map(str::to_owned)
     }
 
-    /// A list of texts, or a single one.
+    /// The value as Docker reads it: an unquoted number is converted to decimal notation.
+    pub fn scalar(&self) -> Result<Cow<'t, str>, Error> {
+        match &self.node.value {
+            Value::Text(Text { text, plain: true }) => Ok(canonical(text).into()),
+            _ => self.text().map(Cow::from),
+        }
+    }
+
+    /// A list of strings, or a single string.
     pub fn texts(&self) -> Result<Vec<String>, Error> {
         match &self.node.value {
             Value::Text(text) => Ok(vec![text.text.clone()]),
@@ -103,13 +111,13 @@ impl<'t> Entry<'t> {
     pub fn command(&self) -> Result<Vec<String>, Error> {
         match &self.node.value {
             Value::Text(text) => {
-                shlex::split(&text.text).ok_or_else(|| self.refuse("a quote is not closed"))
+                shlex::split(&text.text).ok_or_else(|| self.refuse("missing closing quote"))
             }
             _ => self.texts(),
         }
     }
 
-    /// One of some words, in any letter case.
+    /// Matches one of `words`, ignoring case.
     pub fn word(&self, words: &[&'static str]) -> Result<&'static str, Error> {
         let text = self.text()?;
         let found = words.iter().find(|word| word.eq_ignore_ascii_case(text));
@@ -127,12 +135,15 @@ impl<'t> Entry<'t> {
     }
 
     pub fn number<N: FromStr>(&self) -> Result<N, Error> {
-        let text = self.text()?.trim();
+        let text = self.scalar()?;
+        let text = text.trim();
         let refused = || self.refuse(format_args!("'{text}': write a number"));
-        text.parse().or_else(|_| as_go_prints_it(text).parse()).map_err(|_| refused())
+        // A whole number may be written as a float, such as `1e6`.
+        let whole = || canonical(text).parse::<f64>().ok()?.to_string().parse().ok();
+        text.parse().ok().or_else(whole).ok_or_else(refused)
     }
 
-    /// Nanoseconds.
+    /// A duration, in nanoseconds.
     pub fn duration(&self) -> Result<i64, Error> {
         let text = self.text()?;
         let duration = duration::duration(text);
@@ -142,23 +153,22 @@ impl<'t> Entry<'t> {
 
     pub fn bytes(&self) -> Result<i64, Error> {
         let text = self.text()?;
-        quantities::memory_bytes(text)
+        quantities::memory_bytes(&self.scalar()?)
             .map_err(|cause| self.refuse(format_args!("'{text}': {cause}")))
     }
 
     pub fn nano_cpus(&self) -> Result<i64, Error> {
         let text = self.text()?;
-        quantities::nano_cpus(text).map_err(|cause| self.refuse(format_args!("'{text}': {cause}")))
+        quantities::nano_cpus(&self.scalar()?)
+            .map_err(|cause| self.refuse(format_args!("'{text}': {cause}")))
     }
 
-    /// The mode of a file: octal with a leading zero, else decimal, as Docker reads it.
+    /// A file mode. A string is always octal; an unquoted number is octal only with a leading `0` or `0o`.
     pub fn mode(&self) -> Result<u32, Error> {
         let text = self.text()?;
-        let octal =
-            text.strip_prefix("0o").or_else(|| text.strip_prefix('0')).filter(|d| !d.is_empty());
-        let mode = match octal {
-            Some(digits) => u32::from_str_radix(digits, 8).ok(),
-            None => text.parse().ok(),
+        let mode = match self.node.value {
+            Value::Text(Text { plain: true, .. }) => self.scalar()?.parse().ok(),
+            _ => u32::from_str_radix(text.strip_prefix("0o").unwrap_or(text), 8).ok(),
         };
         let refused = || self.refuse(format_args!("'{text}': write an octal mode such as 0440"));
         mode.filter(|mode| *mode <= 0o7777).ok_or_else(refused)
@@ -177,24 +187,21 @@ impl<'t> Entry<'t> {
             return self.items()?.map(pair).collect();
         }
         let pair = |(name, value): (&str, Entry)| {
-            let value = match &value.node.value {
-                Value::Null => None,
-                Value::Text(Text { text, plain: true }) => Some(as_go_prints_it(text)),
-                _ => Some(value.owned()?),
-            };
+            let value =
+                if value.node.is_null() { None } else { Some(value.scalar()?.into_owned()) };
             Ok((name.to_owned(), value))
         };
         self.entries()?.map(pair).collect()
     }
 
-    /// Names and values. A name that stands alone has an empty value.
+    /// Like [`Entry::pairs`], but a missing value is an empty string.
     pub fn labels(&self) -> Result<BTreeMap<String, String>, Error> {
         let pairs = self.pairs()?.into_iter();
         Ok(pairs.map(|(name, value)| (name, value.unwrap_or_default())).collect())
     }
 }
 
-/// `a, b or c`.
+/// Joins words as `a, b or c`.
 fn or(words: &[&str]) -> String {
     match words {
         [] => String::new(),

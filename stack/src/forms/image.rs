@@ -1,20 +1,20 @@
 //! Names of images.
 
-/// The registry that needs no name.
+/// The default registry.
 const DOCKER_HUB: &str = "docker.io/";
-/// Where its own images are.
+/// The namespace of Docker's official images.
 const OFFICIAL: &str = "library/";
 const TAG_LENGTH_MAX: usize = 128;
 
 /// The name as Docker sends it: with a tag, and without the name of Docker's own registry.
 pub fn with_tag(image: &str) -> Result<String, String> {
     let refused = |cause: &str| Err(format!("invalid image '{image}': {cause}"));
-    // The ID of an image stands for itself.
+    // An image ID is used as it is.
     if is_hex(image, 64) {
         return Ok(image.to_owned());
     }
     if image.contains(char::is_whitespace) {
-        return refused("remove the white space");
+        return refused("remove the whitespace");
     }
     let (name, digest) = match image.split_once('@') {
         Some((name, digest)) => (name, Some(digest)),
@@ -66,7 +66,7 @@ pub fn with_tag(image: &str) -> Result<String, String> {
     })
 }
 
-/// The registry with its slash, and the rest. A registry has a dot or a port, or is this machine.
+/// Splits off the registry with its slash. A registry has a dot or a port, or is `localhost`.
 fn split_registry(name: &str) -> (&str, &str) {
     match name.find('/') {
         Some(slash) if name[..slash].contains(['.', ':']) || &name[..slash] == "localhost" => {
@@ -107,9 +107,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_image() {
+    fn invalid_images_are_rejected() {
         for (image, cause) in [
-            ("nginx :1", "remove the white space"),
+            ("nginx :1", "remove the whitespace"),
             ("Nginx", "write the name in lower case"),
             ("nginx:", "write the tag with letters, digits, '_', '.' and '-'"),
             ("https://x/y", "write NAME:TAG or REGISTRY/NAME:TAG"),

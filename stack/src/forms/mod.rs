@@ -1,9 +1,11 @@
-//! The forms in which values are written, and what they mean.
+//! Parsers for single values and their short syntax.
 
 mod entry;
 pub mod image;
+pub mod platform;
 pub mod port;
 pub mod security;
+pub mod tmpfs;
 pub mod volume;
 
 pub use entry::Entry;

@@ -10,18 +10,18 @@ use skep_proto::swarmkit::{
 use super::Entry;
 use crate::{error::Error, tree::Node};
 
-/// What a text publishes: several ports where it names a range.
+/// The ports of a short-syntax entry; several if it has a range.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Published {
     pub ports: Vec<PortConfig>,
-    /// The address on which they should be open. A swarm opens them on all.
+    /// The requested host address. A swarm ignores it and listens on all addresses.
     pub address: Option<IpAddr>,
 }
 
 /// Ports from their short form, `[ADDRESS:][PUBLISHED:]TARGET[/PROTOCOL]`. A published port of 0 is chosen by the swarm.
 pub fn short(text: &str) -> Result<Published, String> {
     let (ports, of) = text.split_once('/').unwrap_or((text, "tcp"));
-    let of = protocol(of)?;
+    let of = if of.is_empty() { Protocol::Tcp } else { protocol(of)? };
     let (outside, target) = ports.rsplit_once(':').unwrap_or(("", ports));
     let (address, published) = outside.rsplit_once(':').unwrap_or(("", outside));
     let address = (!address.is_empty()).then(|| parse_address(address)).transpose()?;
@@ -42,7 +42,7 @@ pub fn short(text: &str) -> Result<Published, String> {
     Ok(Published { ports, address })
 }
 
-/// Published and target ports side by side. One port of the container may have several numbers outside.
+/// Pairs published ports with target ports. A single target may have several published ports.
 fn pair(
     published: RangeInclusive<u32>,
     targets: RangeInclusive<u32>,
@@ -66,13 +66,13 @@ fn range(text: &str) -> Result<RangeInclusive<u32>, String> {
     Ok(first..=last)
 }
 
-/// The number of a port.
+/// Parses a port number.
 pub fn number(text: &str) -> Result<u32, String> {
     let port: Result<u16, _> = text.trim().parse();
     port.ok().filter(|p| *p > 0).map(u32::from).ok_or_else(|| format!("invalid port '{text}'"))
 }
 
-/// A protocol by its name.
+/// Parses a protocol name.
 pub fn protocol(text: &str) -> Result<Protocol, String> {
     match text.to_ascii_lowercase().as_str() {
         "tcp" => Ok(Protocol::Tcp),
@@ -90,16 +90,17 @@ fn parse_address(text: &str) -> Result<IpAddr, String> {
 /// The ports of an entry in either form.
 pub(crate) fn published(entry: &Entry) -> Result<Vec<PortConfig>, Error> {
     if entry.node.as_map().is_none() {
-        let published = short(entry.text()?).map_err(|cause| entry.refuse(cause))?;
+        let published = short(&entry.scalar()?).map_err(|cause| entry.refuse(cause))?;
         return Ok(published.ports);
     }
     let target = entry.get("target").ok_or_else(|| entry.refuse("missing 'target: PORT'"))?;
-    let read_range = |field: &Entry| range(field.text()?).map_err(|cause| field.refuse(cause));
+    let read_range = |field: &Entry| range(&field.scalar()?).map_err(|cause| field.refuse(cause));
     let read_protocol =
         |field: &Entry| protocol(field.text()?).map_err(|cause| field.refuse(cause));
     let mode = entry.read("mode", |mode| mode.word(&["ingress", "host"]))?;
     let targets = read_range(&target)?;
-    let outside = entry.get("published").filter(|outside| outside.node.as_text() != Some("0"));
+    let outside =
+        entry.get("published").filter(|outside| !matches!(outside.node.as_text(), Some("" | "0")));
     let pairs: Vec<(u32, u32)> = match outside {
         None => targets.map(|target| (0, target)).collect(),
         Some(outside) => pair(read_range(&outside)?, targets)
@@ -122,7 +123,7 @@ pub(crate) fn published(entry: &Entry) -> Result<Vec<PortConfig>, Error> {
     Ok(pairs.into_iter().map(port).collect())
 }
 
-/// What makes a port unique when files are merged.
+/// The key that identifies a port when files are merged.
 pub(crate) fn identity(node: &Node) -> String {
     let field = |key: &str| node.get(key).and_then(Node::as_text).unwrap_or_default();
     let (address, published, target, protocol) = match node.as_text() {
@@ -167,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_port() {
+    fn invalid_ports_are_rejected() {
         for (text, cause) in [
             ("", "invalid port ''"),
             ("web", "invalid port 'web'"),

@@ -1,6 +1,6 @@
 //! Entries of `security_opt`, such as `seccomp:unconfined` or `label=type:spc_t`.
 
-/// What a swarm can do of them.
+/// An option that swarm mode supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecurityOption<'t> {
     NoNewPrivileges(bool),
@@ -20,7 +20,7 @@ pub enum Label {
     Level,
 }
 
-/// None for what a swarm cannot do.
+/// Parses an option. `None` if swarm mode does not support it.
 pub fn option(text: &str) -> Option<SecurityOption<'_>> {
     let (name, value) = text.split_once(['=', ':']).unwrap_or((text, ""));
     Some(match (name, value) {

@@ -1,11 +1,11 @@
-//! The short form of what is mounted: `[SOURCE:]TARGET[:OPTIONS]`.
+//! The short syntax of a mount: `[SOURCE:]TARGET[:OPTIONS]`.
 
 use crate::tree::Node;
 
 /// The parts of a short form. A drive letter of Windows is part of its path.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Short<'t> {
-    /// None for a volume without a name.
+    /// `None` for an anonymous volume.
     pub source: Option<&'t str>,
     pub target: &'t str,
     pub options: Option<&'t str>,
@@ -45,7 +45,7 @@ pub fn is_windows_path(path: &str) -> bool {
     matches!(path.as_bytes(), [drive, b':', b'\\', ..] if drive.is_ascii_alphabetic())
 }
 
-/// What makes a mount unique when files are merged.
+/// The target of a mount, which identifies it when files are merged.
 pub fn target(node: &Node) -> Option<&str> {
     match node.as_text() {
         Some(text) => short(text).ok().map(|short| short.target),

@@ -1,33 +1,32 @@
 //! The container of a service.
 
-use std::{
-    borrow::Cow,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::{borrow::Cow, collections::BTreeSet};
 
 use skep_docker::shapes::{ContainerSpec, DNSConfig, Ulimit};
 
-use super::{environment, health, mounts, references, security, stack::Stack};
+use super::{health, mounts, references, security, stack::Stack};
 use crate::{
     Error,
     forms::{Entry, image},
-    source::read_env_file,
     tree::Value,
 };
 
-/// Stands for all capabilities.
+/// The name for all capabilities.
 const ALL: &str = "ALL";
 
-pub fn spec(stack: &Stack, service: &Entry) -> Result<ContainerSpec<'static>, Error> {
+pub fn spec(stack: &Stack, key: &str, service: &Entry) -> Result<ContainerSpec<'static>, Error> {
     let (capability_add, capability_drop) = capabilities(service)?;
     let (credential_spec, credential_config) = references::credential_spec(stack, service)?;
+    let resolved = stack.resolved.get(key);
+    let mut labels = resolved.map(|resolved| resolved.labels.clone()).unwrap_or_default();
+    labels.extend(stack.labels_of(Some(service))?);
     Ok(ContainerSpec {
         image: image_of(service)?.into(),
-        labels: Cow::Owned(labels(stack, service)?),
+        labels: Cow::Owned(labels),
         command: service.read_or_default("entrypoint", Entry::command)?.into(),
         args: service.read_or_default("command", Entry::command)?.into(),
         hostname: service.read_or_default("hostname", Entry::owned)?.into(),
-        env: environment::of(stack, service)?.into(),
+        env: resolved.map(|resolved| resolved.env.clone()).unwrap_or_default().into(),
         dir: service.read_or_default("working_dir", Entry::owned)?.into(),
         user: service.read_or_default("user", Entry::owned)?.into(),
         groups: service.read_or_default("group_add", Entry::texts)?.into(),
@@ -60,21 +59,7 @@ fn image_of(service: &Entry) -> Result<String, Error> {
     }
 }
 
-/// Labels of files, and over them those of the service.
-fn labels(stack: &Stack, service: &Entry) -> Result<BTreeMap<String, String>, Error> {
-    let mut labels = BTreeMap::new();
-    if let Some(files) = service.get("label_file") {
-        for file in files.texts()? {
-            let found =
-                read_env_file(file.as_ref(), stack.variables).map_err(|e| files.refuse(e))?;
-            labels.extend(found.into_iter().map(|(name, value)| (name, value.unwrap_or_default())));
-        }
-    }
-    labels.extend(stack.labels_of(Some(service))?);
-    Ok(labels)
-}
-
-/// What is added to and dropped from the usual capabilities. What is in both lists is added.
+/// The capabilities to add and to drop. One that is in both lists is added.
 fn capabilities(service: &Entry) -> Result<(Vec<String>, Vec<String>), Error> {
     let named = |key: &str| {
         let named = service.read_or_default(key, Entry::texts)?;
@@ -85,7 +70,7 @@ fn capabilities(service: &Entry) -> Result<(Vec<String>, Vec<String>), Error> {
     Ok((added.iter().cloned().collect(), dropped.difference(&added).cloned().collect()))
 }
 
-/// `net_admin` as `CAP_NET_ADMIN`.
+/// Normalizes `net_admin` to `CAP_NET_ADMIN`.
 fn capability(name: &str) -> String {
     let upper = name.trim().to_ascii_uppercase();
     if upper == ALL || upper.starts_with("CAP_") { upper } else { format!("CAP_{upper}") }
@@ -108,13 +93,13 @@ fn hosts(hosts: &Entry) -> Result<Vec<String>, Error> {
     }
     let item = |item: Entry| {
         let text = item.text()?;
-        let (host, address) = text
+        let (host, addresses) = text
             .split_once('=')
             .or_else(|| text.split_once(':'))
             .ok_or_else(|| item.refuse(format_args!("'{text}': write HOST=ADDRESS")))?;
-        Ok(line(host, address))
+        Ok(addresses.split(',').map(|address| line(host, address)).collect::<Vec<_>>())
     };
-    hosts.items()?.map(item).collect()
+    Ok(hosts.items()?.map(item).collect::<Result<Vec<_>, Error>>()?.concat())
 }
 
 fn dns(service: &Entry) -> Result<Option<DNSConfig<'static>>, Error> {
@@ -128,7 +113,7 @@ fn dns(service: &Entry) -> Result<Option<DNSConfig<'static>>, Error> {
     }))
 }
 
-/// In the order of their names. A single number is both limits.
+/// The ulimits, sorted by name. A single number sets both the soft and the hard limit.
 fn ulimits(ulimits: &Entry) -> Result<Vec<Ulimit<'static>>, Error> {
     let limit = |(name, limit): (&str, Entry)| {
         let part = |key: &str| {

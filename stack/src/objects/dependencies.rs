@@ -1,4 +1,4 @@
-//! What has to be there before a service starts.
+//! The dependencies of a service: `depends_on`.
 
 use super::stack::Stack;
 use crate::{Error, forms::Entry, tree::Value};
@@ -9,7 +9,7 @@ pub struct Dependency {
     /// Its name in the swarm.
     pub service: String,
     pub condition: Condition,
-    /// Without it, the other one starts too.
+    /// If false, the dependent service starts even if this one fails.
     pub required: bool,
 }
 
@@ -24,15 +24,15 @@ pub enum Condition {
     Completed,
 }
 
-/// Services that are not there are left out: they are not required.
+/// The dependencies of a service. Optional ones that do not exist are omitted.
 pub fn of(stack: &Stack, service: &Entry) -> Result<Vec<Dependency>, Error> {
     let Some(dependencies) = service.get("depends_on") else { return Ok(Vec::new()) };
-    let is_there = |name: &str| {
+    let exists = |name: &str| {
         stack.root.get("services").is_some_and(|services| services.node.get(name).is_some())
     };
     let mut all = Vec::new();
     if let Value::Map(_) = dependencies.node.value {
-        for (name, entry) in dependencies.entries()?.filter(|(name, _)| is_there(name)) {
+        for (name, entry) in dependencies.entries()?.filter(|(name, _)| exists(name)) {
             all.push(Dependency {
                 service: stack.scoped(name),
                 condition: entry.read_or_default("condition", condition)?,
@@ -40,7 +40,7 @@ pub fn of(stack: &Stack, service: &Entry) -> Result<Vec<Dependency>, Error> {
             });
         }
     } else {
-        for name in dependencies.texts()?.iter().filter(|name| is_there(name)) {
+        for name in dependencies.texts()?.iter().filter(|name| exists(name)) {
             let service = stack.scoped(name);
             all.push(Dependency { service, condition: Condition::Started, required: true });
         }

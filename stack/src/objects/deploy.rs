@@ -1,4 +1,4 @@
-//! How many tasks a service has, and how they are replaced.
+//! The mode of a service, and its restart, update and rollback policies.
 
 use skep_docker::shapes::{
     Empty, ReplicatedJob, ReplicatedService, RestartPolicy, ServiceMode, UpdateConfig,
@@ -6,7 +6,7 @@ use skep_docker::shapes::{
 
 use crate::{Error, forms::Entry};
 
-/// Tasks that are replaced at a time, if nothing is said.
+/// The default number of tasks that are updated at a time.
 const PARALLELISM: u64 = 1;
 
 pub fn mode(service: &Entry) -> Result<ServiceMode, Error> {
@@ -53,7 +53,7 @@ pub fn restart_policy(service: &Entry) -> Result<Option<RestartPolicy<'static>>,
         None => (text, None),
     };
     let condition = match (word, attempts) {
-        // A swarm has no such policy: a note says so.
+        // Ignored, as by `docker stack deploy`, with a note.
         ("no" | "false", None) => return Ok(None),
         ("always" | "unless-stopped", None) => "any",
         ("on-failure", _) => "on-failure",

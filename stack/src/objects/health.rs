@@ -6,7 +6,7 @@ use crate::{Error, forms::Entry, tree::Value};
 
 /// Runs a test in the shell of the image.
 const SHELL: &str = "CMD-SHELL";
-/// Turns off the test of the image.
+/// Disables the health check of the image.
 const NONE: &str = "NONE";
 
 pub fn check(health: &Entry) -> Result<HealthConfig<'static>, Error> {
@@ -15,10 +15,7 @@ pub fn check(health: &Entry) -> Result<HealthConfig<'static>, Error> {
         _ => test.texts(),
     })?;
     if health.read_or_default("disable", Entry::boolean)? {
-        return match test {
-            None => Ok(HealthConfig { test: vec![NONE.to_owned()].into(), ..Default::default() }),
-            Some(_) => Err(health.refuse("both 'test' and 'disable': remove one of them")),
-        };
+        return Ok(HealthConfig { test: vec![NONE.to_owned()].into(), ..Default::default() });
     }
     let duration = |key: &str| health.read_or_default(key, Entry::duration);
     Ok(HealthConfig {

@@ -1,13 +1,11 @@
-//! Makes the objects of a swarm from merged files: those that `docker stack deploy` makes, with the same names, labels and
-//! defaults.
+//! Converts merged files to swarm objects, with the same names, labels and defaults as `docker stack deploy`.
 //!
-//! Services are made as Docker's API has them, and become messages by the rules of the API (`skep-docker`): what a client
-//! leaves out means the same in both.
+//! Services are built as Docker API types and then converted to protobuf messages by the API's own code, so omitted
+//! fields get the same defaults with both tools.
 
 mod container;
 mod dependencies;
 mod deploy;
-mod environment;
 mod health;
 mod mounts;
 mod networks;
@@ -26,13 +24,13 @@ use stack::Stack;
 
 use crate::{Error, Project, forms::Entry};
 
-/// What a stack consists of.
+/// The objects of a stack.
 ///
-/// Services name their networks, secrets and configs: IDs are empty. The config of a credential specification is its name
-/// too.
+/// Services refer to networks, secrets and configs by name, and the IDs are empty. A credential spec also refers to its
+/// config by name.
 #[derive(Clone, Default, PartialEq)]
 pub struct Objects {
-    /// Those that services are on.
+    /// The networks that services use.
     pub networks: Vec<NetworkSpec>,
     /// Names of networks that have to exist.
     pub external_networks: Vec<String>,
@@ -40,7 +38,7 @@ pub struct Objects {
     pub external_secrets: Vec<String>,
     pub configs: Vec<ConfigSpec>,
     pub external_configs: Vec<String>,
-    /// In the order of the files.
+    /// The services, in file order.
     pub services: Vec<Service>,
 }
 
@@ -48,14 +46,15 @@ pub struct Objects {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Service {
     pub spec: ServiceSpec,
-    /// What has to be there before it starts.
+    /// The services that it depends on.
     pub after: Vec<Dependency>,
 }
 
-/// The objects of a project as the stack of the given name.
+/// Builds the objects of a project for the stack `name`.
 pub fn make(project: &Project, name: &str) -> Result<Objects, Error> {
     let root = Entry::root(&project.tree);
-    let stack = Stack { name, root: &root, variables: &project.variables };
+    let resolved = project.resolved.as_ref().map_err(Error::clone)?;
+    let stack = Stack { name, root: &root, variables: &project.variables, resolved };
     let mut objects = Objects::default();
     let services = match root.get("services") {
         Some(services) => services.entries()?.collect(),

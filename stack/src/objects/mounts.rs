@@ -1,4 +1,4 @@
-//! What is mounted into a container: `volumes`, `tmpfs` and `shm_size`.
+//! The mounts of a container: `volumes`, `tmpfs` and `shm_size`.
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use skep_docker::shapes::{BindOptions, Driver, Mount, TmpfsOptions, VolumeOption
 use super::stack::{Name, Stack};
 use crate::{
     Error,
-    forms::{Entry, volume},
+    forms::{Entry, tmpfs, volume},
 };
 
 const SHARED_MEMORY: &str = "/dev/shm";
@@ -27,7 +27,7 @@ pub fn of(stack: &Stack, service: &Entry) -> Result<Vec<Mount<'static>>, Error> 
     }
     if let Some(tmpfs) = service.get("tmpfs") {
         for text in tmpfs.texts()? {
-            mounts.push(temporary(&tmpfs, &text)?);
+            mounts.push(short_tmpfs(&tmpfs, &text)?);
         }
     }
     if let Some(size) = service.get("shm_size") {
@@ -46,10 +46,10 @@ pub fn of(stack: &Stack, service: &Entry) -> Result<Vec<Mount<'static>>, Error> 
 fn short(stack: &Stack, entry: &Entry) -> Result<Mount<'static>, Error> {
     let parts = volume::short(entry.text()?).map_err(|cause| entry.refuse(cause))?;
     let options = || parts.options.into_iter().flat_map(|options| options.split(','));
-    let propagation = options().find(|option| PROPAGATIONS.contains(option));
+    let propagation = options().rfind(|option| PROPAGATIONS.contains(option));
     let mount = Mount {
         target: parts.target.to_owned().into(),
-        read_only: options().any(|option| option == "ro"),
+        read_only: options().rfind(|option| matches!(*option, "ro" | "rw")) == Some("ro"),
         ..Mount::default()
     };
     let Some(source) = parts.source else { return Ok(Mount { kind: "volume".into(), ..mount }) };
@@ -104,10 +104,10 @@ fn named(
 fn long(stack: &Stack, entry: &Entry) -> Result<Mount<'static>, Error> {
     let kind = entry.read("type", |kind| kind.word(&TYPES))?.unwrap_or("volume");
     let target = entry.get("target").ok_or_else(|| entry.refuse("missing 'target: PATH'"))?;
-    let source = entry.read("source", Entry::owned)?;
+    let source = entry.read("source", Entry::owned)?.filter(|source| !source.is_empty());
     for options in ["bind", "volume", "tmpfs", "image"] {
-        let is_fitting = options == kind || (options == "bind" && kind == "npipe");
-        if let (Some(options), false) = (entry.get(options), is_fitting) {
+        let is_applicable = options == kind || (options == "bind" && kind == "npipe");
+        if let (Some(options), false) = (entry.get(options), is_applicable) {
             return Err(options.refuse(format_args!("the type is {kind}: remove it")));
         }
     }
@@ -120,8 +120,8 @@ fn long(stack: &Stack, entry: &Entry) -> Result<Mount<'static>, Error> {
         ..Mount::default()
     };
     let needed = || {
-        let source = source.clone().filter(|source| !source.is_empty());
         source
+            .clone()
             .ok_or_else(|| entry.refuse(format_args!("missing 'source' of a mount of type {kind}")))
     };
     match kind {
@@ -138,7 +138,7 @@ fn long(stack: &Stack, entry: &Entry) -> Result<Mount<'static>, Error> {
             }
             Ok(Mount { tmpfs_options: entry.read("tmpfs", tmpfs_options)?, ..mount })
         }
-        "image" => Err(entry.refuse("a swarm mounts no images: use a volume")),
+        "image" => Err(entry.refuse("image mounts are not supported in swarm mode: use a volume")),
         "cluster" => {
             let source = needed()?;
             let name = match source.starts_with("group:") {
@@ -186,29 +186,19 @@ fn tmpfs_options(tmpfs: &Entry) -> Result<TmpfsOptions, Error> {
     })
 }
 
-/// `TARGET[:size=64m,mode=1777,…]`.
-fn temporary(entry: &Entry, text: &str) -> Result<Mount<'static>, Error> {
-    let (target, given) = text.split_once(':').unwrap_or((text, ""));
-    let mut options = TmpfsOptions::default();
-    for option in given.split(',').filter(|option| !option.is_empty()) {
-        let invalid = || entry.refuse(format_args!("invalid option '{option}' of a tmpfs"));
-        match option.split_once('=') {
-            Some(("size", size)) => {
-                options.size_bytes =
-                    skep_input::quantities::memory_bytes(size).map_err(|_| invalid())?;
-            }
-            Some(("mode", mode)) => {
-                options.mode = u32::from_str_radix(mode, 8).map_err(|_| invalid())?;
-            }
-            Some((name, value)) => options.options.push(vec![name.to_owned(), value.to_owned()]),
-            None => options.options.push(vec![option.to_owned()]),
-        }
-    }
-    let tmpfs_options = (!given.is_empty()).then_some(options);
+/// An entry of `tmpfs`. Options that engines reject are left out, and get a note.
+fn short_tmpfs(entry: &Entry, text: &str) -> Result<Mount<'static>, Error> {
+    let parsed = tmpfs::parse(text).map_err(|cause| entry.refuse(cause))?;
+    let options = TmpfsOptions {
+        size_bytes: parsed.size_bytes,
+        mode: parsed.mode,
+        options: parsed.exec.map(|option| vec![option.to_owned()]).into_iter().collect(),
+    };
     Ok(Mount {
         kind: "tmpfs".into(),
-        target: target.to_owned().into(),
-        tmpfs_options,
+        target: parsed.target.to_owned().into(),
+        read_only: parsed.read_only,
+        tmpfs_options: parsed.has_options.then_some(options),
         ..Mount::default()
     })
 }

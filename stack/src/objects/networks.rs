@@ -2,20 +2,21 @@
 
 use std::borrow::Cow;
 
+use indexmap::IndexMap;
 use skep_docker::shapes::{IPAM, NetworkAttachmentConfig, NetworkCreate, SubnetConfig};
 use skep_proto::swarmkit::NetworkSpec;
 
 use super::stack::{Name, Stack};
 use crate::{Error, forms::Entry, tree::Value};
 
-/// The network of services that name none.
+/// The network of services that specify none.
 const DEFAULT: &str = "default";
-/// The driver of networks that name none.
+/// The default network driver.
 const DRIVER: &str = "overlay";
-/// Networks that every engine has for itself. They have no names for their containers.
+/// Networks that are local to each engine. They do not support aliases.
 const PREDEFINED: [&str; 4] = ["bridge", "default", "host", "none"];
 
-/// The networks that a service is on, by their keys. A network may have no fields.
+/// The networks of a service, by their keys in the file. A network may have no fields.
 fn of_service<'t>(service: &Entry<'t>) -> Result<Vec<(String, Entry<'t>)>, Error> {
     let networks = match service.get("networks") {
         None => Vec::new(),
@@ -41,7 +42,7 @@ fn named(stack: &Stack, key: &str, user: &Entry) -> Result<Name, Error> {
     }
 }
 
-/// The attachments of a service's tasks, in the order of the names of the networks.
+/// The network attachments of a service's tasks, sorted by network name.
 pub fn attachments(
     stack: &Stack,
     service_key: &str,
@@ -66,17 +67,15 @@ pub fn attachments(
     Ok(attachments)
 }
 
-/// The networks that services are on: those to make, and the names of those that have to exist.
+/// The networks that services use: the specs to create, and the names of external ones.
 pub fn make(
     stack: &Stack,
     services: &[(&str, Entry)],
 ) -> Result<(Vec<NetworkSpec>, Vec<String>), Error> {
-    let mut keys = Vec::new();
+    let mut keys = IndexMap::new();
     for (_, service) in services {
         for (key, own) in of_service(service)? {
-            if !keys.iter().any(|(known, _)| *known == key) {
-                keys.push((key, own));
-            }
+            keys.entry(key).or_insert(own);
         }
     }
     let (mut made, mut external) = (Vec::new(), Vec::new());

@@ -7,21 +7,24 @@ use skep_docker::shapes::{self, Driver};
 use skep_proto::swarmkit;
 
 use super::stack::{Name, Stack};
-use crate::{Error, forms::Entry};
+use crate::{Error, budget::Budget, forms::Entry};
 
-/// More than any payload that a swarm takes.
+/// Maximum size of a file, which is more than a swarm accepts.
 const BYTES_MAX: u64 = 4 << 20;
 
-/// Those to make, and the names of those that have to exist.
-type Made<T> = (Vec<T>, Vec<String>);
+/// The specs to create, and the names of external objects.
+type Declared<T> = (Vec<T>, Vec<String>);
 
-pub fn secrets(stack: &Stack) -> Result<Made<swarmkit::SecretSpec>, Error> {
+pub fn secrets(stack: &Stack) -> Result<Declared<swarmkit::SecretSpec>, Error> {
+    let mut budget = Budget::default();
     each(stack, "secrets", |name, secret| {
         let driver = secret.read("driver", Entry::owned)?.filter(|driver| !driver.is_empty());
         let data = match (&driver, secret.get("file")) {
-            (None, _) => data(stack, secret)?,
+            (None, _) => data(stack, secret, &mut budget)?,
             (Some(_), None) => Bytes::new(),
-            (Some(_), Some(file)) => return Err(file.refuse("the driver has the value: remove it")),
+            (Some(_), Some(file)) => {
+                return Err(file.refuse("the driver provides the value: remove it"));
+            }
         };
         let options = secret.read_or_default("driver_opts", Entry::labels)?;
         let spec = shapes::SecretSpec {
@@ -35,12 +38,13 @@ pub fn secrets(stack: &Stack) -> Result<Made<swarmkit::SecretSpec>, Error> {
     })
 }
 
-pub fn configs(stack: &Stack) -> Result<Made<swarmkit::ConfigSpec>, Error> {
+pub fn configs(stack: &Stack) -> Result<Declared<swarmkit::ConfigSpec>, Error> {
+    let mut budget = Budget::default();
     each(stack, "configs", |name, config| {
         let spec = shapes::ConfigSpec {
             name: name.into(),
             labels: Cow::Owned(stack.labels_of(Some(config))?),
-            data: data(stack, config)?,
+            data: data(stack, config, &mut budget)?,
             templating: templating(config)?,
         };
         Ok(spec.into())
@@ -50,8 +54,8 @@ pub fn configs(stack: &Stack) -> Result<Made<swarmkit::ConfigSpec>, Error> {
 fn each<T>(
     stack: &Stack,
     section: &str,
-    make: impl Fn(String, &Entry) -> Result<T, Error>,
-) -> Result<Made<T>, Error> {
+    mut make: impl FnMut(String, &Entry) -> Result<T, Error>,
+) -> Result<Declared<T>, Error> {
     let (mut made, mut external) = (Vec::new(), Vec::new());
     if let Some(section) = stack.root.get(section) {
         for (key, object) in section.entries()? {
@@ -71,10 +75,10 @@ fn templating(object: &Entry) -> Result<Option<Driver<'static>>, Error> {
     Ok(driver.map(|name| Driver { name: name.into(), ..Driver::default() }))
 }
 
-/// The content, from a file, from a variable, or as it stands there.
-fn data(stack: &Stack, object: &Entry) -> Result<Bytes, Error> {
+/// Reads the payload from `file`, `environment` or `content`.
+fn data(stack: &Stack, object: &Entry, budget: &mut Budget) -> Result<Bytes, Error> {
     let sources = [object.get("file"), object.get("environment"), object.get("content")];
-    match sources {
+    let data = match sources {
         [Some(file), None, None] => read(&file),
         [None, Some(variable), None] => {
             let name = variable.text()?;
@@ -84,7 +88,9 @@ fn data(stack: &Stack, object: &Entry) -> Result<Bytes, Error> {
         }
         [None, None, Some(content)] => Ok(Bytes::copy_from_slice(content.text()?.as_bytes())),
         _ => Err(object.refuse("write one of 'file', 'environment', 'content' and 'external'")),
-    }
+    }?;
+    budget.spend(data.len()).map_err(|cause| object.refuse(cause))?;
+    Ok(data)
 }
 
 fn read(file: &Entry) -> Result<Bytes, Error> {

@@ -7,10 +7,10 @@ use crate::{
     forms::{Entry, port},
 };
 
-/// Of one service. More do not fit into its spec.
+/// Maximum number of ports per service. More would exceed the size limit of a spec.
 const PORTS_MAX: usize = 10_000;
 
-/// In the order of their numbers outside.
+/// The ports of a service, sorted by published port.
 pub fn published(service: &Entry) -> Result<Vec<PortConfig>, Error> {
     let mut all = Vec::new();
     let ports = service.get("ports");

@@ -5,11 +5,11 @@ use skep_docker::shapes::{ConfigReference, CredentialSpec, Empty, FileTarget, Se
 use super::stack::Stack;
 use crate::{Error, forms::Entry};
 
-/// The mode of a file, if nothing is said.
+/// The default file mode.
 const MODE: u32 = 0o444;
 const ROOT: &str = "0";
 
-/// In the order of their names in the swarm.
+/// The secret references of a service, sorted by name.
 pub fn secrets(stack: &Stack, service: &Entry) -> Result<Vec<SecretReference<'static>>, Error> {
     let mut all = Vec::new();
     for (name, file) in files(stack, service, "secrets")? {
@@ -23,7 +23,7 @@ pub fn secrets(stack: &Stack, service: &Entry) -> Result<Vec<SecretReference<'st
     Ok(all)
 }
 
-/// In the order of their names in the swarm. `credential_config` is for the engine and no file.
+/// The config references of a service, sorted by name. `credential_config` is read by the engine and is not mounted.
 pub fn configs(
     stack: &Stack,
     service: &Entry,
@@ -46,7 +46,7 @@ pub fn configs(
     Ok(all)
 }
 
-/// The names of secrets or configs with the files that they become.
+/// The name and the target file of each secret or config that a service uses.
 fn files(
     stack: &Stack,
     service: &Entry,
@@ -75,7 +75,7 @@ fn files(
     references.items()?.map(file).collect()
 }
 
-/// Credentials of a service account of Windows, and the config that they are in, if they are in one.
+/// The credential spec of a Windows service account, and the name of the config that holds it, if any.
 pub fn credential_spec(
     stack: &Stack,
     service: &Entry,

@@ -54,7 +54,7 @@ fn read<'t, T: Default>(
     entry.as_ref().map(read).transpose().map(Option::unwrap_or_default)
 }
 
-/// The file limits memory and swap together, and a swarm limits each. -1 is no limit, and 0 says nothing.
+/// Compose limits the sum of memory and swap, but a swarm limits each. -1 means unlimited, and 0 means unset.
 fn swap(total: &Entry, memory_bytes: i64) -> Result<Option<i64>, Error> {
     match total.text()? {
         "-1" => return Ok(Some(-1)),
@@ -62,11 +62,11 @@ fn swap(total: &Entry, memory_bytes: i64) -> Result<Option<i64>, Error> {
         _ => {}
     }
     if memory_bytes == 0 {
-        return Err(total.refuse("needs a limit of memory: write deploy.resources.limits.memory"));
+        return Err(total.refuse("requires a memory limit: set deploy.resources.limits.memory"));
     }
     let swap = total.bytes()? - memory_bytes;
     if swap < 0 {
-        return Err(total.refuse("less than the limit of memory, which is a part of it"));
+        return Err(total.refuse("must be at least the memory limit, which it includes"));
     }
     Ok(Some(swap))
 }

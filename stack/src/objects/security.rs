@@ -1,4 +1,4 @@
-//! What a container may do on its node: `security_opt` and `credential_spec`.
+//! The privileges of a container: `security_opt` and `credential_spec`.
 
 use std::fs;
 
@@ -12,7 +12,7 @@ use crate::{
     },
 };
 
-/// Options that a swarm cannot do have a note and no effect.
+/// Options that swarm mode does not support are ignored, and get a note.
 pub fn privileges(
     service: &Entry,
     credential_spec: Option<CredentialSpec<'static>>,

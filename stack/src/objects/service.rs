@@ -7,11 +7,14 @@ use skep_docker::shapes::{
 use skep_proto::swarmkit;
 
 use super::{container, deploy, networks, ports, resources, stack::Stack};
-use crate::{Error, forms::Entry};
+use crate::{
+    Error,
+    forms::{Entry, platform},
+};
 
-/// The label with the name of the image as it stands in the file.
+/// The label that holds the image name as written in the file.
 const IMAGE: &str = "com.docker.stack.image";
-/// Names of services are part of names in DNS.
+/// A service name must fit in a DNS label.
 const NAME_LENGTH_MAX: usize = 63;
 
 /// The service under the given key.
@@ -31,7 +34,7 @@ pub fn spec(stack: &Stack, key: &str, service: &Entry) -> Result<swarmkit::Servi
         name: name.into(),
         labels: std::borrow::Cow::Owned(labels),
         task_template: TaskSpec {
-            container_spec: Some(Box::new(container::spec(stack, service)?)),
+            container_spec: Some(Box::new(container::spec(stack, key, service)?)),
             resources: Some(resources::of(service)?),
             restart_policy: deploy::restart_policy(service)?,
             placement: Some(placement(service)?),
@@ -54,7 +57,8 @@ pub fn spec(stack: &Stack, key: &str, service: &Entry) -> Result<swarmkit::Servi
 fn check_name(name: &str, service: &Entry) -> Result<(), Error> {
     let is_valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
     if !name.chars().all(is_valid) || name.ends_with(['-', '_']) {
-        let cause = format!("'{name}' is no name of a service: use letters, digits, '-' and '_'");
+        let cause =
+            format!("'{name}' is not a valid service name: use letters, digits, '-' and '_'");
         return Err(service.refuse(cause));
     }
     if name.len() > NAME_LENGTH_MAX {
@@ -71,13 +75,11 @@ fn driver(logging: &Entry) -> Result<Driver<'static>, Error> {
 }
 
 fn placement(service: &Entry) -> Result<Placement<'static>, Error> {
-    let platform = |text: &Entry| {
-        let (os, architecture) = text.text()?.split_once('/').unwrap_or(("", text.text()?));
-        // Variants, as in `linux/arm/v7`, are not told apart by a swarm.
-        let architecture = architecture.split('/').next().unwrap_or_default();
-        Ok(Platform { os: os.to_owned().into(), architecture: architecture.to_owned().into() })
-    };
-    let platforms = service.read("platform", platform)?.into_iter().collect();
+    let platform = service.read("platform", Entry::text)?.filter(|text| !text.is_empty());
+    let platform = platform
+        .map(platform::parse)
+        .map(|(os, architecture)| Platform { os: os.into(), architecture: architecture.into() });
+    let platforms = platform.into_iter().collect();
     let Some(placement) = service.get("deploy").and_then(|deploy| deploy.get("placement")) else {
         return Ok(Placement { platforms, ..Placement::default() });
     };

@@ -1,24 +1,30 @@
 //! Names and labels of the objects of a stack.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
-use crate::{Error, forms::Entry, source::Variables};
+use crate::{
+    Error,
+    forms::Entry,
+    source::{Resolved, Variables},
+};
 
-/// The label that all objects of a stack have, with its name.
+/// The label that holds the stack's name on each of its objects.
 const NAMESPACE: &str = "com.docker.stack.namespace";
 
-/// The stack whose objects are made.
+/// The stack whose objects are being built.
 pub struct Stack<'s> {
     pub name: &'s str,
     /// The merged files.
     pub root: &'s Entry<'s>,
     pub variables: &'s Variables,
+    /// The environment and file labels of each service, by its name in the file.
+    pub resolved: &'s HashMap<String, Resolved>,
 }
 
-/// How an object of the files is called in the swarm.
+/// The name of an object in the swarm.
 pub struct Name {
     pub name: String,
-    /// Somebody else makes and removes it.
+    /// The stack does not create or remove an external object.
     pub is_external: bool,
 }
 
@@ -34,14 +40,14 @@ impl Stack<'_> {
         labels
     }
 
-    /// The labels of an object, with the one of the stack.
+    /// The labels of an object, including the stack's label.
     pub fn labels_of(&self, object: Option<&Entry>) -> Result<BTreeMap<String, String>, Error> {
         let labels = object.and_then(|object| object.get("labels"));
         let labels = labels.map(|labels| labels.labels()).transpose()?;
         Ok(self.labels(labels.unwrap_or_default()))
     }
 
-    /// The name of the object that stands under `key` of a section such as `networks`. The object may have no fields.
+    /// The name of the object that is declared as `key` in a section such as `networks`. The object may have no fields.
     pub fn name_of(&self, key: &str, object: Option<&Entry>) -> Result<Name, Error> {
         let given = object.map(|object| object.read("name", Entry::owned)).transpose()?.flatten();
         let external = object.and_then(|object| object.get("external"));
@@ -62,14 +68,13 @@ impl Stack<'_> {
         Ok(Name { name: given.or(old).unwrap_or_else(|| key.to_owned()), is_external: true })
     }
 
-    /// An object that a service names, from a section such as `secrets`. Null if it has no fields.
+    /// Looks up an object that a service refers to in a section such as `secrets`. `None` if it has no fields.
     pub fn find(&self, section: &str, key: &str, user: &Entry) -> Result<Option<Entry<'_>>, Error> {
         let section_entry = self.root.get(section);
         match section_entry.as_ref().and_then(|entry| entry.node.get(key)) {
             Some(_) => Ok(section_entry.and_then(|entry| entry.get(key))),
             None => {
-                Err(user
-                    .refuse(format_args!("'{key}' is missing under '{section}': declare it there")))
+                Err(user.refuse(format_args!("'{key}' is not declared: add it under '{section}'")))
             }
         }
     }

@@ -1,171 +1,234 @@
-//! `.env` files: `NAME=value`, with quotes, escapes, comments and variables.
+//! Parses `.env` files as Docker Compose does: `NAME=value`, with quotes, escapes, comments and variables.
 
-use std::path::Path;
+use std::{fs::File, path::Path};
 
-use super::{interpolate::interpolate, read::read_text, variables::Variables};
+use skep_input::TextError;
+
+use super::{
+    state::{LoadState, Origin},
+    variables::{Values, Variables},
+};
 use crate::error::Error;
 
-/// Names with their values; none for a name that stands alone.
-pub type Assignments = Vec<(String, Option<String>)>;
-
-/// The variables of a file. Values may name variables of `variables` and of earlier lines.
-pub fn read(path: &Path, variables: &Variables) -> Result<Assignments, Error> {
-    let name = path.display().to_string();
-    let text = read_text(path).map_err(|error| Error::in_file(&name, error.to_string()))?;
-    parse(&text, variables).map_err(|(line, cause)| Error { file: name, line, cause })
+/// Adds the assignments of a file to `values`. A variable in a value is looked up in `outer`, then in `values`.
+pub fn read(
+    path: &Path,
+    outer: &Variables,
+    values: &mut Values,
+    state: &mut LoadState,
+) -> Result<(), Error> {
+    let file = path.display().to_string();
+    // A quoted value keeps the carriage returns in it.
+    let text = File::open(path)
+        .map_err(TextError::from)
+        .and_then(skep_input::read)
+        .and_then(|bytes| skep_input::decode_keeping_crlf(&bytes))
+        .map_err(|error| Error::in_file(&file, error.to_string()))?;
+    state.budget.spend(text.len()).map_err(|cause| Error::in_file(&file, cause))?;
+    parse(&file, &text, outer, values, state)
 }
 
-/// The error has the number of its line.
-fn parse(text: &str, variables: &Variables) -> Result<Assignments, (usize, String)> {
-    let mut known = variables.clone();
-    let mut found = Vec::new();
+fn parse(
+    file: &str,
+    text: &str,
+    outer: &Variables,
+    values: &mut Values,
+    state: &mut LoadState,
+) -> Result<(), Error> {
     let (mut line, mut counted) = (1, 0);
-    let mut rest = text.trim_start();
+    let mut rest = skip_comments(text);
     while !rest.is_empty() {
         let start = text.len() - rest.len();
         line += text[counted..start].matches('\n').count();
         counted = start;
-        let refused = |cause: String| (line, cause);
-        if rest.starts_with('#') {
-            rest = next_line(rest).trim_start();
-            continue;
+        let error = |cause: String| Error::on_line(file, line, cause);
+        let (name, value, after) = statement(rest).map_err(error)?;
+        let value = match value {
+            Value::Literal(text) => Some(text),
+            Value::Template(text) => {
+                let lookup = |name: &str| outer.get(name).or_else(|| Some(values.get(name)?));
+                Some(state.interpolate(&text, &lookup, &Origin { file, line, field: name })?)
+            }
+            Value::Inherited => {
+                let value = outer.get(name);
+                state.budget.spend(value.map_or(0, str::len)).map_err(error)?;
+                value.map(str::to_owned)
+            }
+        };
+        if let Some(value) = value.filter(|_| !name.is_empty()) {
+            values.insert(name.to_owned(), value);
         }
-        let declared = rest.strip_prefix("export ").unwrap_or(rest);
-        let end = declared.find(['=', ':', '\n']).unwrap_or(declared.len());
-        let (name, after) = declared.split_at(end);
-        if after.starts_with(['=', ':']) {
-            let name = check_name(name).map_err(refused)?;
-            let (value, after) = value(&after[1..]).map_err(refused)?;
-            let value = match value {
-                Value::Literal(text) => text,
-                Value::Template(text) => interpolate(&text, &known).map_err(refused)?.text,
-            };
-            known.set_default(name, &value);
-            found.push((name.to_owned(), Some(value)));
-            rest = after.trim_start();
-        } else {
-            let name = name.split_once(" #").map_or(name, |(name, _)| name);
-            found.push((check_name(name).map_err(refused)?.to_owned(), None));
-            rest = after.trim_start();
-        }
+        rest = skip_comments(after);
     }
-    Ok(found)
-}
-
-fn next_line(text: &str) -> &str {
-    text.split_once('\n').map_or("", |(_, next)| next)
-}
-
-fn check_name(name: &str) -> Result<&str, String> {
-    match name.trim() {
-        "" => Err("missing name: write NAME=VALUE".into()),
-        name if name.contains(char::is_whitespace) => {
-            Err(format!("whitespace in the name '{name}': write NAME=VALUE"))
-        }
-        name => Ok(name),
-    }
+    Ok(())
 }
 
 enum Value {
     Literal(String),
-    /// With variables to fill in.
+    /// A value that may contain variables.
     Template(String),
+    /// A name without `=` takes its value from the environment.
+    Inherited,
 }
 
-/// The value at the start of a text, and the lines after it.
+/// Skips whitespace and comment lines.
+fn skip_comments(text: &str) -> &str {
+    let mut rest = text.trim_start();
+    while rest.starts_with('#') {
+        rest = split_line(rest).1.trim_start();
+    }
+    rest
+}
+
+fn split_line(text: &str) -> (&str, &str) {
+    text.split_once('\n').unwrap_or((text, ""))
+}
+
+/// Whitespace that does not end a line.
+fn is_blank(c: char) -> bool {
+    matches!(c, ' ' | '\t' | '\r' | '\x0b' | '\x0c' | '\u{85}' | '\u{a0}')
+}
+
+/// Parses the statement at the start of `text`. Returns its name, its value and the remaining text.
+fn statement(text: &str) -> Result<(&str, Value, &str), String> {
+    let text = match text.strip_prefix("export") {
+        Some(rest) if rest.starts_with(|c: char| c.is_ascii_whitespace()) => {
+            rest.trim_start_matches(is_blank)
+        }
+        _ => text,
+    };
+    let in_name = |c: char| c.is_alphanumeric() || is_blank(c) || "_.-[]".contains(c);
+    let (name, rest) = text.split_at(text.find(|c| !in_name(c)).unwrap_or(text.len()));
+    let name = name.trim_end();
+    match rest.chars().next() {
+        None if name.is_empty() => Err("missing name: write NAME=VALUE".into()),
+        None => Ok((name, Value::Inherited, rest)),
+        Some('=' | ':' | '\n') if name.contains(' ') => {
+            Err(format!("whitespace in the name '{name}': write NAME=VALUE"))
+        }
+        Some('\n') => Ok((name, Value::Inherited, rest)),
+        Some('=' | ':') => {
+            let (value, rest) = value(rest[1..].trim_start_matches(is_blank))?;
+            Ok((name, value, rest))
+        }
+        Some(other) => Err(format!("unexpected character {other:?} in a name: write NAME=VALUE")),
+    }
+}
+
+/// Parses the value at the start of `text`. Another statement may follow a closing quote on the same line.
 fn value(text: &str) -> Result<(Value, &str), String> {
-    let text = text.trim_start_matches([' ', '\t']);
     if let Some(quoted) = text.strip_prefix('\'') {
-        let (value, rest) = quoted_value(quoted, '\'')?;
-        return Ok((Value::Literal(value), rest));
+        let (value, rest) = split_quoted(quoted, '\'')?;
+        return Ok((Value::Literal(value.replace("\\'", "'")), rest));
     }
     if let Some(quoted) = text.strip_prefix('"') {
-        let (value, rest) = quoted_value(quoted, '"')?;
-        return Ok((Value::Template(value), rest));
+        let (value, rest) = split_quoted(quoted, '"')?;
+        return Ok((Value::Template(unescape(value)), rest));
     }
-    let line = text.lines().next().unwrap_or_default();
-    let comment = if line.starts_with('#') { Some(0) } else { line.find(" #") };
-    let value = &line[..comment.unwrap_or(line.len())];
-    Ok((Value::Template(value.trim_end().to_owned()), next_line(text)))
+    let (line, rest) = split_line(text);
+    // Only a space starts a comment, and not at the start of the value.
+    let value = line.split_once(" #").map_or(line, |(value, _)| value);
+    Ok((Value::Template(value.trim_end().to_owned()), rest))
 }
 
-/// A value up to its closing quote, without its escapes.
-fn quoted_value(text: &str, quote: char) -> Result<(String, &str), String> {
-    let mut value = String::new();
+/// Splits at the first `quote` that is not escaped.
+fn split_quoted(text: &str, quote: char) -> Result<(&str, &str), String> {
     let mut chars = text.char_indices();
     while let Some((at, c)) = chars.next() {
         if c == quote {
-            let after = &text[at + 1..];
-            let tail = after.lines().next().unwrap_or_default().trim_start();
-            return match tail.is_empty() || tail.starts_with('#') {
-                true => Ok((value, next_line(after))),
-                false => Err(format!("'{tail}' after the closing quote: remove it")),
-            };
+            return Ok((&text[..at], &text[at + 1..]));
         }
-        if c != '\\' {
-            value.push(c);
-            continue;
-        }
-        match (chars.next().map(|(_, escaped)| escaped), quote) {
-            (Some(escaped), _) if escaped == quote => value.push(quote),
-            (Some('n'), '"') => value.push('\n'),
-            (Some('r'), '"') => value.push('\r'),
-            (Some('t'), '"') => value.push('\t'),
-            (Some('\\'), '"') => value.push('\\'),
-            // Stays a dollar sign when variables are filled in.
-            (Some('$'), '"') => value.push_str("$$"),
-            (Some(other), _) => value.extend(['\\', other]),
-            (None, _) => value.push('\\'),
+        if c == '\\' {
+            chars.next();
         }
     }
     Err(format!("missing closing quote {quote}"))
+}
+
+/// Resolves the escapes of a double-quoted value. Unknown escapes stay as they are.
+fn unescape(text: &str) -> String {
+    let mut value = String::new();
+    let mut rest = text;
+    while let Some((before, after)) = rest.split_once('\\') {
+        value.push_str(before);
+        let mut chars = after.chars();
+        let escaped = chars.next();
+        rest = chars.as_str();
+        match escaped {
+            Some('a') => value.push('\x07'),
+            Some('b') => value.push('\x08'),
+            Some('f') => value.push('\x0c'),
+            Some('n') => value.push('\n'),
+            Some('r') => value.push('\r'),
+            Some('t') => value.push('\t'),
+            Some('v') => value.push('\x0b'),
+            Some(c @ ('\\' | '"')) => value.push(c),
+            // Interpolation turns this into one dollar sign.
+            Some('$') => value.push_str("$$"),
+            // `\0` and three octal digits. Without them, Compose drops the zero.
+            Some('0') => match rest.get(..3).and_then(octal_byte) {
+                Some(byte) => {
+                    value.push(byte.into());
+                    rest = &rest[3..];
+                }
+                None => value.push('\\'),
+            },
+            other => value.extend(['\\'].into_iter().chain(other)),
+        }
+    }
+    value + rest
+}
+
+fn octal_byte(digits: &str) -> Option<u8> {
+    u8::from_str_radix(digits, 8).ok().filter(|_| !digits.starts_with('+'))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn every_form_of_a_value() {
-        let text = r#"# ours
-A=plain value # a comment
-export B = "two
-lines\t$A \$A \"x\"" # a comment
-C='$A # \'x\' \n'
+    fn parsed(text: &str) -> Result<Values, String> {
+        let outer = Variables::default().with_defaults([("OUTER".into(), "o".into())].into());
+        let mut values = Values::new();
+        parse(".env", text, &outer, &mut values, &mut LoadState::default())
+            .map_err(|error| error.to_string())?;
+        Ok(values)
+    }
 
-D=
-E
-F: yaml
-G=x#y=z
-H=${A}-${NONE:-h}
-I=#
-"#;
-        let found = parse(text, &Variables::default()).unwrap();
-        let found = found.iter().map(|(name, value)| (name.as_str(), value.as_deref()));
-        let expected = [
-            ("A", Some("plain value")),
-            ("B", Some("two\nlines\tplain value $A \"x\"")),
-            ("C", Some("$A # 'x' \\n")),
-            ("D", Some("")),
-            ("E", None),
-            ("F", Some("yaml")),
-            ("G", Some("x#y=z")),
-            ("H", Some("plain value-h")),
-            ("I", Some("")),
-        ];
-        assert_eq!(found.collect::<Vec<_>>(), expected);
+    #[test]
+    fn values_are_read_as_compose_reads_them() {
+        for (text, expected) in [
+            ("# comment\nP=plain value # comment", "plain value"),
+            ("P=#abc", "#abc"),
+            ("P= #abc", "#abc"),
+            ("P=x#y=z\t# z", "x#y=z\t# z"),
+            ("P=", ""),
+            ("P: yaml", "yaml"),
+            ("export\tP = x", "x"),
+            ("A=a\nP=\"two\nlines\\t$A \\$A \\\"x\\\"\" # comment", "two\nlines\ta $A \"x\""),
+            ("P='$A # \\'x\\' \\n \\\\'", "$A # 'x' \\n \\\\"),
+            (r#"P="\a\b\f\v\0101\012\x41""#, "\x07\x08\x0c\x0bA\\12\\x41"),
+            ("P='a\r\nb'\r\n", "a\r\nb"),
+            ("P=a\r\n", "a"),
+            ("A='a' P=b", "b"),
+            ("A=1\nA=2\nP=${A}-${NONE:-h}", "2-h"),
+            ("OUTER=x\nP=$OUTER", "o"),
+            ("P=1\nP\n=2", "1"),
+        ] {
+            assert_eq!(parsed(text).unwrap()["P"], expected, "{text}");
+        }
+        assert_eq!(parsed("OUTER\nNONE\n"), Ok([("OUTER".into(), "o".into())].into()));
     }
 
     #[test]
     fn errors_name_the_line() {
-        for (text, line, cause) in [
-            ("A=1\n=2", 2, "missing name: write NAME=VALUE"),
-            ("A=1\n\nmy name=2", 3, "whitespace in the name 'my name': write NAME=VALUE"),
-            ("A='x\ny", 1, "missing closing quote '"),
-            ("A='x' y", 1, "'y' after the closing quote: remove it"),
-            ("A=${X:?set X}", 1, "the variable X has no value: set X"),
+        for (text, error) in [
+            ("A=1\n\nmy name=2", ".env:3: whitespace in the name 'my name': write NAME=VALUE"),
+            ("A='x\ny", ".env:1: missing closing quote '"),
+            ("A='\n'\nB/C=1", ".env:3: unexpected character '/' in a name: write NAME=VALUE"),
+            ("A=${X:?set X}", ".env:1: A: the variable X has no value: set X"),
         ] {
-            assert_eq!(parse(text, &Variables::default()), Err((line, cause.to_owned())));
+            assert_eq!(parsed(text), Err(error.to_owned()));
         }
     }
 }

@@ -9,16 +9,16 @@ use crate::{
     tree::{Node, Tag},
 };
 
-/// Services that extend each other in a row.
+/// Maximum length of a chain of `extends`.
 const DEPTH_MAX: usize = 32;
 
-/// Completes the services of a tree. A base may also be in `earlier`, the files before.
+/// Resolves `extends` in all services of a tree. A base service may also be in `earlier`, the files merged so far.
 pub fn apply(tree: &mut Node, earlier: Option<&Node>, reader: &mut Reader) -> Result<(), Error> {
     let Some(services) = tree.get("services").and_then(Node::as_map) else { return Ok(()) };
     let extending = services.iter().filter(|(_, service)| service.get("extends").is_some());
     let names: Vec<String> = extending.map(|(name, _)| name.clone()).collect();
     for name in names {
-        let service = complete(&name, &[Some(&*tree), earlier], reader, 0)?;
+        let service = resolve(&name, &[Some(&*tree), earlier], reader, 0)?;
         let services = tree.as_map_mut().and_then(|tree| tree.get_mut("services"));
         if let Some(services) = services.and_then(Node::as_map_mut) {
             services.insert(name, service);
@@ -27,8 +27,8 @@ pub fn apply(tree: &mut Node, earlier: Option<&Node>, reader: &mut Reader) -> Re
     Ok(())
 }
 
-/// A service of the first tree that has it, merged with all that it extends.
-fn complete(
+/// Finds a service in the first tree that has it, and merges it with its base services.
+fn resolve(
     name: &str,
     trees: &[Option<&Node>],
     reader: &mut Reader,
@@ -38,6 +38,7 @@ fn complete(
     let Some(service) = find(name) else {
         return Err(Error::in_file("", format!("services.{name} does not exist")));
     };
+    reader.budget().spend(service.size()).map_err(|cause| Error::at(&service.location, cause))?;
     let mut service = service.clone();
     let Some(extends) = service.as_map_mut().and_then(|fields| fields.shift_remove("extends"))
     else {
@@ -48,7 +49,7 @@ fn complete(
     }
     let extends = Entry { node: &extends, path: format!("services.{name}.extends") };
     if depth == DEPTH_MAX {
-        return Err(extends.refuse("services extend each other in a circle"));
+        return Err(extends.refuse("services extend each other in a cycle"));
     }
     let base = match extends.node.as_text() {
         Some(base) => base,
@@ -61,9 +62,9 @@ fn complete(
         |place: &str| extends.refuse(format_args!("there is no service '{base}' in {place}"));
     let base = match extends.get("file") {
         None if find(base).is_none() => return Err(missing("this file")),
-        None => complete(base, trees, reader, depth + 1)?,
+        None => resolve(base, trees, reader, depth + 1)?,
         Some(file) => {
-            let path: PathBuf = file.place().file.folder.join(file.text()?);
+            let path: PathBuf = file.location().file.folder.join(file.text()?);
             let documents = reader.read_extended(&path).map_err(|error| match error.line {
                 0 => file.refuse(error),
                 _ => error,
@@ -75,7 +76,7 @@ fn complete(
             {
                 return Err(missing(&path.display().to_string()));
             }
-            complete(base, &trees, reader, depth + 1)?
+            resolve(base, &trees, reader, depth + 1)?
         }
     };
     merge(base, service, &["services", name])

@@ -2,43 +2,50 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{Application, env_files, merge::merge, parent, read::Session, variables::Variables};
+use super::{Application, env_files, merge::merge, parent, state::LoadState, variables::Variables};
 use crate::{Error, forms::Entry, tree::Node};
 
-/// Files that include each other in a row.
+/// Maximum nesting of `include`.
 const DEPTH_MAX: usize = 32;
+/// The top-level fields that are included.
+const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "secrets", "configs"];
 
-/// Adds what the files under `include` have. What this tree has itself is merged over it.
+/// Adds the objects of the included files. The tree's own definitions override them.
 pub fn apply(
     tree: &mut Node,
     variables: &Variables,
-    session: &mut Session,
-    trail: &[PathBuf],
+    state: &mut LoadState,
+    ancestors: &[PathBuf],
 ) -> Result<(), Error> {
     let Some(includes) = tree.as_map_mut().and_then(|fields| fields.shift_remove("include")) else {
         return Ok(());
     };
     let includes = Entry { node: &includes, path: "include".into() };
+    let mut trees = Vec::new();
     for include in includes.items()? {
-        let application = read(&include, variables)?;
+        let application = read(&include, variables, state)?;
         let main = application.files.first().cloned().unwrap_or_default();
         let main = main.canonicalize().unwrap_or(main);
-        if trail.len() == DEPTH_MAX || trail.contains(&main) {
-            return Err(include.refuse("files include each other in a circle"));
+        if ancestors.len() == DEPTH_MAX || ancestors.contains(&main) {
+            return Err(include.refuse("files include each other in a cycle"));
         }
-        let trail = [trail, &[main]].concat();
-        let included = application.load(session, &trail).map_err(|error| match error.line {
+        let ancestors = [ancestors, &[main]].concat();
+        let included = application.load(state, &ancestors).map_err(|error| match error.line {
             0 => include.refuse(error),
             _ => error,
         })?;
-        add(tree, included)?;
+        trees.push(included);
     }
-    Ok(())
+    SECTIONS.into_iter().try_for_each(|section| merge_section(tree, &mut trees, section))
 }
 
 /// An entry of `include`: a path, or a mapping.
-fn read(include: &Entry, variables: &Variables) -> Result<Application, Error> {
-    let here = &include.place().file.folder;
+fn read(
+    include: &Entry,
+    variables: &Variables,
+    state: &mut LoadState,
+) -> Result<Application, Error> {
+    let here = &include.location().file.folder;
     let (files, folder, named) = match include.node.as_map() {
         None => (include.texts()?, None, None),
         Some(_) => (
@@ -49,7 +56,7 @@ fn read(include: &Entry, variables: &Variables) -> Result<Application, Error> {
     };
     if let Some(remote) = files.iter().find(|file| file.contains("://") || file.starts_with("git@"))
     {
-        let cause = format!("'{remote}' is not on this machine: copy the file and name the copy");
+        let cause = format!("'{remote}' is not a local file: copy the file and name the copy");
         return Err(include.refuse(cause));
     }
     let files: Vec<PathBuf> = files.iter().map(|file| here.join(file)).collect();
@@ -62,19 +69,18 @@ fn read(include: &Entry, variables: &Variables) -> Result<Application, Error> {
     let named: Vec<PathBuf> = named.iter().map(|file| here.join(file)).collect();
     let named: Vec<PathBuf> =
         named.into_iter().filter(|file| file != Path::new("/dev/null")).collect();
-    let variables = variables.with_files(&env_files(&named, &folder))?;
+    let variables = variables.with_files(&env_files(&named, &folder), state)?;
     Ok(Application { files, folder, variables })
 }
 
-fn add(tree: &mut Node, included: Node) -> Result<(), Error> {
-    let Some(sections) = included.as_map() else { return Ok(()) };
-    for section in ["services", "networks", "volumes", "secrets", "configs"] {
-        let Some(included) = sections.get(section) else { continue };
-        let Some(fields) = tree.as_map_mut() else { return Ok(()) };
-        let merged = match fields.shift_remove(section) {
-            None => included.clone(),
-            Some(own) => merge(included.clone(), own, &[section])?,
-        };
+/// Merges a section of the included trees into `tree`. An earlier include overrides a later one.
+fn merge_section(tree: &mut Node, included: &mut [Node], section: &str) -> Result<(), Error> {
+    let take = |tree: &mut Node| tree.as_map_mut()?.shift_remove(section);
+    let mut parts = included.iter_mut().rev().filter_map(take);
+    let Some(first) = parts.next() else { return Ok(()) };
+    let merged =
+        parts.chain(take(tree)).try_fold(first, |all, part| merge(all, part, &[section]))?;
+    if let Some(fields) = tree.as_map_mut() {
         fields.insert(section.to_owned(), merged);
     }
     Ok(())

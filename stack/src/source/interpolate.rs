@@ -1,107 +1,130 @@
 //! Variables in values: `$NAME`, `${NAME}`, and with operators `${NAME:-default}`, `${NAME:?message}`, `${NAME:+other}`.
 
-use super::variables::Variables;
+use indexmap::IndexSet;
+use skep_input::TEXT_BYTES_MAX;
 
-/// Levels of variables in defaults of variables.
+use crate::budget::Budget;
+
+/// Maximum nesting of variables in defaults.
 const DEPTH_MAX: usize = 16;
-/// What an error shows of a variable that does not end.
+/// How many characters of an unterminated variable an error shows.
 const SHOWN_CHARS: usize = 40;
 
-/// What a text became.
+/// Looks up the value of a variable.
+pub type Lookup<'l, 'v> = &'l dyn Fn(&str) -> Option<&'v str>;
+
+/// The result of an interpolation.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Filled {
+pub struct Interpolated {
     pub text: String,
-    /// Variables without a value and without a default.
-    pub unset: Vec<String>,
+    /// Variables that are not set and have no default.
+    pub unset: IndexSet<String>,
 }
 
-/// Puts the values of variables into a text. `$$` is a dollar sign, and so is one that begins no variable.
-pub fn interpolate(text: &str, variables: &Variables) -> Result<Filled, String> {
-    let mut filled = Filled::default();
-    fill(text, variables, &mut filled, 0)?;
-    Ok(filled)
+/// Substitutes the variables in a string. `$$` is a dollar sign, and so is a `$` that starts no variable.
+pub fn interpolate(
+    text: &str,
+    lookup: Lookup,
+    budget: &mut Budget,
+) -> Result<Interpolated, String> {
+    let mut interpolator = Interpolator { lookup, budget, out: Interpolated::default() };
+    interpolator.expand(text, 0)?;
+    Ok(interpolator.out)
 }
 
-fn fill(text: &str, variables: &Variables, out: &mut Filled, depth: usize) -> Result<(), String> {
-    if depth > DEPTH_MAX {
-        return Err(format!("more than {DEPTH_MAX} variables in each other"));
-    }
-    let mut rest = text;
-    while let Some(at) = rest.find('$') {
-        out.text.push_str(&rest[..at]);
-        rest = &rest[at + 1..];
-        if let Some(after) = rest.strip_prefix('$') {
-            out.text.push('$');
-            rest = after;
-        } else if let Some(after) = rest.strip_prefix('{') {
-            let Some(end) = closing_brace(after) else {
-                let start: String = after.chars().take(SHOWN_CHARS).collect();
-                return Err(format!("missing '}}' after '${{{start}'"));
-            };
-            braced(&after[..end], variables, out, depth)?;
-            rest = &after[end + 1..];
-        } else {
-            let (name, after) = split_name(rest);
-            match name {
-                "" => out.text.push('$'),
-                name => value(name, variables, out),
+struct Interpolator<'i, 'v> {
+    lookup: Lookup<'i, 'v>,
+    budget: &'i mut Budget,
+    out: Interpolated,
+}
+
+impl Interpolator<'_, '_> {
+    fn expand(&mut self, text: &str, depth: usize) -> Result<(), String> {
+        if depth > DEPTH_MAX {
+            return Err(format!("variables are nested more than {DEPTH_MAX} levels deep"));
+        }
+        let mut rest = text;
+        while let Some((before, after)) = rest.split_once('$') {
+            self.out.text.push_str(before);
+            if let Some(after) = after.strip_prefix('$') {
+                self.out.text.push('$');
+                rest = after;
+            } else if let Some(after) = after.strip_prefix('{') {
+                let Some(end) = closing_brace(after) else {
+                    let line = after.chars().take_while(|c| *c != '\n');
+                    let start: String = line.take(SHOWN_CHARS).collect();
+                    return Err(format!("missing '}}' after '${{{start}'"));
+                };
+                self.braced(&after[..end], depth)?;
+                rest = &after[end + 1..];
+            } else {
+                let (name, after) = split_name(after);
+                match name {
+                    "" => self.out.text.push('$'),
+                    name => self.variable(name)?,
+                }
+                rest = after;
             }
-            rest = after;
+        }
+        self.out.text.push_str(rest);
+        Ok(())
+    }
+
+    fn variable(&mut self, name: &str) -> Result<(), String> {
+        let Some(value) = (self.lookup)(name) else {
+            self.out.unset.insert(name.to_owned());
+            return Ok(());
+        };
+        if (self.out.text.len() + value.len()) as u64 > TEXT_BYTES_MAX {
+            let limit = TEXT_BYTES_MAX >> 20;
+            return Err(format!("the value expands to more than {limit} MiB: shorten {name}"));
+        }
+        self.budget.spend(value.len())?;
+        self.out.text.push_str(value);
+        Ok(())
+    }
+
+    /// Expands what is between `${` and `}`.
+    fn braced(&mut self, text: &str, depth: usize) -> Result<(), String> {
+        let (name, rest) = split_name(text);
+        let invalid = || {
+            format!(
+                "invalid variable '${{{text}}}': write ${{NAME}} or ${{NAME:-default}}, or $$ for a dollar sign"
+            )
+        };
+        if name.is_empty() {
+            return Err(invalid());
+        }
+        if rest.is_empty() {
+            return self.variable(name);
+        }
+        let (empty_is_set, rest) = match rest.strip_prefix(':') {
+            Some(rest) => (false, rest),
+            None => (true, rest),
+        };
+        let is_set = (self.lookup)(name).is_some_and(|value| empty_is_set || !value.is_empty());
+        let mut chars = rest.chars();
+        let operator = chars.next();
+        let operand = chars.as_str();
+        match (operator, is_set) {
+            (Some('-' | '?'), true) => self.variable(name),
+            (Some('-'), false) | (Some('+'), true) => self.expand(operand, depth + 1),
+            (Some('+'), false) => Ok(()),
+            (Some('?'), false) => {
+                self.out.text.clear();
+                self.expand(operand, depth + 1)?;
+                let message = match self.out.text.as_str() {
+                    "" => "set it in the environment or in .env",
+                    text => text,
+                };
+                Err(format!("the variable {name} has no value: {message}"))
+            }
+            _ => Err(invalid()),
         }
     }
-    out.text.push_str(rest);
-    Ok(())
 }
 
-fn value(name: &str, variables: &Variables, out: &mut Filled) {
-    match variables.get(name) {
-        Some(value) => out.text.push_str(value),
-        None => out.unset.push(name.to_owned()),
-    }
-}
-
-/// What stands between braces.
-fn braced(text: &str, variables: &Variables, out: &mut Filled, depth: usize) -> Result<(), String> {
-    let (name, rest) = split_name(text);
-    let invalid = || {
-        format!(
-            "invalid variable '${{{text}}}': write ${{NAME}} or ${{NAME:-default}}, or $$ for a dollar sign"
-        )
-    };
-    if name.is_empty() {
-        return Err(invalid());
-    }
-    if rest.is_empty() {
-        value(name, variables, out);
-        return Ok(());
-    }
-    let (counts_empty, rest) = match rest.strip_prefix(':') {
-        Some(rest) => (false, rest),
-        None => (true, rest),
-    };
-    let value = variables.get(name).filter(|value| counts_empty || !value.is_empty());
-    let mut chars = rest.chars();
-    let operator = chars.next();
-    let operand = chars.as_str();
-    match (operator, value) {
-        (Some('-'), Some(value)) | (Some('?'), Some(value)) => out.text.push_str(value),
-        (Some('-'), None) | (Some('+'), Some(_)) => fill(operand, variables, out, depth + 1)?,
-        (Some('+'), None) => {}
-        (Some('?'), None) => {
-            let mut message = Filled::default();
-            fill(operand, variables, &mut message, depth + 1)?;
-            let message = match message.text.as_str() {
-                "" => "set it in the environment or in .env",
-                text => text,
-            };
-            return Err(format!("the variable {name} has no value: {message}"));
-        }
-        _ => return Err(invalid()),
-    }
-    Ok(())
-}
-
-/// The name at the start of a text, and what follows it.
+/// Splits off the variable name at the start of a string.
 fn split_name(text: &str) -> (&str, &str) {
     if text.starts_with(|c: char| c.is_ascii_digit()) {
         return ("", text);
@@ -110,28 +133,30 @@ fn split_name(text: &str) -> (&str, &str) {
     text.split_at(end)
 }
 
-/// Where the brace ends that was opened before the text.
+/// Finds the `}` that ends a variable: the matching one, or else the last one on the line.
 fn closing_brace(text: &str) -> Option<usize> {
     let mut open = 0usize;
+    let mut last = None;
     for (at, c) in text.char_indices() {
         match c {
+            '\n' => break,
             '{' => open += 1,
             '}' if open == 0 => return Some(at),
-            '}' => open -= 1,
+            '}' => (open, last) = (open - 1, Some(at)),
             _ => {}
         }
     }
-    None
+    last
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn filled(text: &str) -> Result<String, String> {
+    fn run(text: &str) -> Result<Interpolated, String> {
         let env = [("A", "a"), ("EMPTY", ""), ("_b1", "b")];
-        let env = env.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        interpolate(text, &Variables::new(env.into())).map(|filled| filled.text)
+        let lookup = |name: &str| env.iter().find(|pair| pair.0 == name).map(|pair| pair.1);
+        interpolate(text, &lookup, &mut Budget::default())
     }
 
     #[test]
@@ -147,20 +172,22 @@ mod tests {
             ("${A:?x}${A?x}[${EMPTY?x}]", "aa[]"),
             ("${NONE:-${EMPTY:-${A}}-$A}!", "a-a!"),
             ("${NONE:-{\"a\": 1}}", "{\"a\": 1}"),
+            ("${NONE:-{} x", "{ x"),
             ("${NONE:-a:-b}", "a:-b"),
             ("$$A $${A} $$$A", "$A ${A} $a"),
             ("5$ $1 $.", "5$ $1 $."),
         ] {
-            assert_eq!(filled(text).as_deref(), Ok(expected), "{text}");
+            assert_eq!(run(text).unwrap().text, expected, "{text}");
         }
     }
 
     #[test]
-    fn what_is_wrong_with_a_variable() {
+    fn invalid_and_required_variables_are_errors() {
         for (text, cause) in [
-            ("${NONE:?give a $A}", "the variable NONE has no value: give a a"),
+            ("x${NONE:?give a $A}", "the variable NONE has no value: give a a"),
             ("${EMPTY:?}", "the variable EMPTY has no value: set it in the environment or in .env"),
             ("${A", "missing '}' after '${A'"),
+            ("${A:-x\ny}", "missing '}' after '${A:-x'"),
             (
                 "${A/b}",
                 "invalid variable '${A/b}': write ${NAME} or ${NAME:-default}, or $$ for a dollar sign",
@@ -170,14 +197,13 @@ mod tests {
                 "invalid variable '${}': write ${NAME} or ${NAME:-default}, or $$ for a dollar sign",
             ),
         ] {
-            assert_eq!(filled(text), Err(cause.to_owned()));
+            assert_eq!(run(text), Err(cause.to_owned()));
         }
-        assert!(filled(&"${X:-".repeat(100_000)).is_err());
+        assert!(run(&"${X:-".repeat(100_000)).is_err());
     }
 
     #[test]
-    fn variables_without_a_value_are_named() {
-        let filled = interpolate("$X ${Y} ${Z:-}", &Variables::default()).unwrap();
-        assert_eq!(filled.unset, ["X", "Y"]);
+    fn unset_variables_are_reported_once() {
+        assert_eq!(Vec::from_iter(run("$X ${Y} ${Z:-} $X").unwrap().unset), ["X", "Y"]);
     }
 }

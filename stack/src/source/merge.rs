@@ -1,5 +1,5 @@
-//! Merges two trees by the rules of the Compose specification: mappings by their keys, lists one after the other, and the
-//! value of the later file wins. Some fields have rules of their own.
+//! Merges two trees by the rules of the Compose specification: mappings are merged by key, lists are concatenated, and
+//! a later scalar wins. Some fields have their own rules.
 
 use indexmap::map::Entry;
 
@@ -10,19 +10,19 @@ use crate::{
 
 /// How the values of a field are merged.
 enum Rule {
-    /// By what they are.
-    Usual,
+    /// Merged according to the type of the values.
+    ByType,
     /// The later one replaces the earlier one.
     Replace,
     /// Names and values, as a mapping or as a list of `NAME=VALUE`.
     Pairs,
     /// A mapping, or a list of its keys.
     Keys,
-    /// A list of texts, or a single one.
+    /// A list of strings, or a single string.
     Texts,
     /// `HOST=ADDRESS` as a list, or as a mapping. A host may have several addresses.
     Hosts,
-    /// As usual if both name the same driver.
+    /// Merged if both use the same driver, and replaced otherwise.
     Driver,
 }
 
@@ -30,7 +30,7 @@ fn rule(path: &[&str]) -> Rule {
     let ["services", _, field @ ..] = path else {
         return match path {
             ["networks" | "volumes" | "secrets" | "configs", _, "labels"] => Rule::Pairs,
-            _ => Rule::Usual,
+            _ => Rule::ByType,
         };
     };
     match field {
@@ -44,11 +44,11 @@ fn rule(path: &[&str]) -> Rule {
         ["dns" | "dns_opt" | "dns_search" | "env_file" | "label_file" | "tmpfs"] => Rule::Texts,
         ["extra_hosts"] => Rule::Hosts,
         ["logging"] => Rule::Driver,
-        _ => Rule::Usual,
+        _ => Rule::ByType,
     }
 }
 
-/// Puts `later` over `earlier`. Both stand at `path`.
+/// Merges `later` into `earlier`. `path` is the path of both.
 pub fn merge(earlier: Node, later: Node, path: &[&str]) -> Result<Node, Error> {
     if later.tag != Tag::Merge {
         return Ok(later);
@@ -60,7 +60,7 @@ pub fn merge(earlier: Node, later: Node, path: &[&str]) -> Result<Node, Error> {
         {
             return Ok(later);
         }
-        Rule::Usual | Rule::Driver => (earlier, later),
+        Rule::ByType | Rule::Driver => (earlier, later),
         Rule::Pairs => (pairs(earlier), pairs(later)),
         Rule::Keys => (keys(earlier), keys(later)),
         Rule::Texts => (texts(earlier), texts(later)),
@@ -83,10 +83,10 @@ pub fn merge(earlier: Node, later: Node, path: &[&str]) -> Result<Node, Error> {
                 "{}: {} cannot be merged with the value of {}:{}: write both in the same form, or !override",
                 path.join("."),
                 later.kind(),
-                earlier.place.file.name,
-                earlier.place.line
+                earlier.location.file.name,
+                earlier.location.line
             );
-            return Err(Error::at(&later.place, cause));
+            return Err(Error::at(&later.location, cause));
         }
     };
     Ok(Node { value, ..later })
@@ -99,8 +99,8 @@ fn merge_maps(mut earlier: Map, later: Map, path: &[&str]) -> Result<Map, Error>
                 entry.insert(node);
             }
             Entry::Occupied(mut entry) => {
-                let place = entry.get().place.clone();
-                let before = std::mem::replace(entry.get_mut(), Node::new(place, Value::Null));
+                let location = entry.get().location.clone();
+                let before = std::mem::replace(entry.get_mut(), Node::new(location, Value::Null));
                 let path = [path, &[entry.key().as_str()]].concat();
                 let merged = merge(before, node, &path)?;
                 entry.insert(merged);
@@ -131,13 +131,13 @@ impl Node {
     }
 }
 
-/// `NAME=VALUE` in a list as a mapping.
+/// Converts a list of `NAME=VALUE` to a mapping.
 fn pairs(node: Node) -> Node {
     from_list(node, |item| match item.as_text().and_then(|text| text.split_once('=')) {
-        Some((name, value)) => (name.to_owned(), Node::text(item.place.clone(), value)),
+        Some((name, value)) => (name.to_owned(), Node::text(item.location.clone(), value)),
         None => (
             item.as_text().unwrap_or_default().to_owned(),
-            Node::new(item.place.clone(), Value::Null),
+            Node::new(item.location.clone(), Value::Null),
         ),
     })
 }
@@ -145,7 +145,7 @@ fn pairs(node: Node) -> Node {
 fn keys(node: Node) -> Node {
     from_list(node, |item| {
         let name = item.as_text().unwrap_or_default().to_owned();
-        (name, Node::new(item.place.clone(), Value::Null))
+        (name, Node::new(item.location.clone(), Value::Null))
     })
 }
 
@@ -178,8 +178,9 @@ fn hosts(node: Node) -> Node {
             _ => std::slice::from_ref(address),
         };
         let texts = addresses.iter().filter_map(|address| Some((address, address.as_text()?)));
-        items
-            .extend(texts.map(|(at, text)| Node::text(at.place.clone(), format!("{host}={text}"))));
+        items.extend(
+            texts.map(|(at, text)| Node::text(at.location.clone(), format!("{host}={text}"))),
+        );
     }
     Node { value: Value::List(items), ..node }
 }
@@ -193,7 +194,7 @@ mod tests {
 
     fn read(name: &str, text: &str) -> Node {
         let file = Arc::new(File { name: name.into(), folder: "/".into() });
-        parse(text, &file).unwrap().remove(0)
+        parse(text, &file, &mut Default::default()).unwrap().remove(0)
     }
 
     fn merged(earlier: &str, later: &str) -> Result<String, String> {
@@ -256,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn forms_that_do_not_fit() {
+    fn incompatible_types_are_rejected() {
         let error = merged("cap_add: [A]", "cap_add: {A: B}").unwrap_err();
         let expected = "b.yaml:3: services.web.cap_add: a mapping cannot be merged with the value of a.yaml:3: write both in the same form, or !override";
         assert_eq!(error, expected);

@@ -1,6 +1,7 @@
-//! Reads Compose files: completes them with variables, merges them, and resolves `extends`, `include` and profiles.
+//! Reads Compose files: interpolates variables, merges the files, and resolves `extends`, `include` and profiles.
 
 mod dotenv;
+mod environment;
 mod extend;
 mod include;
 mod interpolate;
@@ -8,6 +9,7 @@ mod merge;
 mod paths;
 mod profiles;
 mod read;
+mod state;
 mod unique;
 mod variables;
 
@@ -16,26 +18,28 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use indexmap::IndexSet;
+
 use crate::{
     Error, Project, fields,
     tree::{Node, Value},
 };
-pub use dotenv::read as read_env_file;
-pub use read::read_text;
-use read::{Reader, Session};
+pub use environment::Resolved;
+use read::Reader;
+use state::LoadState;
 pub use variables::Variables;
 
-/// The file that is read without being named.
+/// The default file for variables.
 const ENV_FILE: &str = ".env";
 
-/// Compose files, and what they are completed with. Variables may be secrets, so it prints nothing.
+/// The inputs of a project. It does not implement `Debug`, because variables may be secrets.
 #[derive(Clone, Default)]
 pub struct Source {
-    /// In the order in which they are merged. `-` is the standard input.
+    /// The Compose files, in merge order. `-` is the standard input.
     pub files: Vec<PathBuf>,
-    /// Where relative paths start: by default, the folder of the first file.
+    /// The base of relative paths; by default, the folder of the first file.
     pub folder: Option<PathBuf>,
-    /// Usually the environment of the program.
+    /// The variables for interpolation, usually the environment of the process.
     pub env: BTreeMap<String, String>,
     /// Files with more variables. By default, `.env` beside the first file, if it exists.
     pub env_files: Vec<PathBuf>,
@@ -49,11 +53,11 @@ pub fn load(source: &Source) -> Result<Project, Error> {
         return Err(Error::in_file("", "no Compose file: name one with -c FILE"));
     };
     let folder = source.folder.clone().unwrap_or_else(|| parent(first));
-    let variables = Variables::new(source.env.clone());
-    let variables = variables.with_files(&env_files(&source.env_files, &folder))?;
-    let mut session = Session::default();
+    let mut state = LoadState::default();
+    let variables = Variables::default().with_defaults(source.env.clone());
+    let variables = variables.with_files(&env_files(&source.env_files, &folder), &mut state)?;
     let application = Application { files: source.files.clone(), folder, variables };
-    let mut tree = application.load(&mut session, &[])?;
+    let mut tree = application.load(&mut state, &[])?;
     fields::check(&tree)?;
     let variables = application.variables;
     let active = match source.profiles.as_slice() {
@@ -67,10 +71,12 @@ pub fn load(source: &Source) -> Result<Project, Error> {
     };
     let unused_profiles = profiles::apply(&mut tree, &active)?;
     paths::make_absolute(&mut tree, variables.get("HOME"));
-    let mut notes = session.notes;
+    let resolved = environment::resolve(&tree, &variables, &mut state);
+    // A file that several services use has the same notes each time.
+    let mut notes = Vec::from_iter(IndexSet::<_>::from_iter(state.notes));
     notes.extend(fields::notes(&tree));
     notes.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
-    Ok(Project { tree, notes, variables, unused_profiles })
+    Ok(Project { tree, notes, variables, resolved, unused_profiles })
 }
 
 /// Files that are merged into one tree, with their own folder and variables.
@@ -81,9 +87,9 @@ struct Application {
 }
 
 impl Application {
-    /// `trail` has the files that include this one.
-    fn load(&self, session: &mut Session, trail: &[PathBuf]) -> Result<Node, Error> {
-        let mut reader = Reader::new(&self.variables, session);
+    /// Loads and merges the files. `ancestors` are the files that include them.
+    fn load(&self, state: &mut LoadState, ancestors: &[PathBuf]) -> Result<Node, Error> {
+        let mut reader = Reader::new(&self.variables, state);
         let mut merged: Option<Node> = None;
         for file in &self.files {
             for mut tree in reader.read(file, &self.folder)? {
@@ -99,7 +105,7 @@ impl Application {
             return Err(Error::in_file(file.unwrap_or_default(), "the file is empty"));
         };
         merge::remove_reset(&mut tree);
-        include::apply(&mut tree, &self.variables, session, trail)?;
+        include::apply(&mut tree, &self.variables, state, ancestors)?;
         for service in services_mut(&mut tree) {
             unique::remove_replaced(service);
         }
@@ -116,7 +122,7 @@ fn services_mut(tree: &mut Node) -> impl Iterator<Item = &mut Node> {
     services.into_iter().flatten()
 }
 
-/// The folder of a file; that of the program for the standard input.
+/// The folder of a file, or the working directory for the standard input.
 fn parent(file: &Path) -> PathBuf {
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
     folder.map_or_else(|| PathBuf::from("."), Path::to_path_buf)

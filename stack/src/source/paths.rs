@@ -10,8 +10,9 @@ use crate::{
     tree::{Node, Value},
 };
 
-/// `home` stands for `~`.
+/// Makes all paths of a project absolute. `home` replaces a leading `~`.
 pub fn make_absolute(tree: &mut Node, home: Option<&str>) {
+    let file_path = |node: &mut Node| file_path(node, home);
     for service in super::services_mut(tree) {
         let Some(fields) = service.as_map_mut() else { continue };
         for field in ["env_file", "label_file"] {
@@ -47,15 +48,15 @@ fn each_item(node: &mut Node, change: impl Fn(&mut Node)) {
     }
 }
 
-fn file_path(node: &mut Node) {
-    let folder = node.place.file.folder.clone();
+fn file_path(node: &mut Node, home: Option<&str>) {
+    let folder = node.location.file.folder.clone();
     if let Value::Text(text) = &mut node.value {
-        text.text = absolute(&folder, &text.text);
+        text.text = in_home(&text.text, home).unwrap_or_else(|| absolute(&folder, &text.text));
     }
 }
 
 fn seccomp_profile(node: &mut Node) {
-    let folder = node.place.file.folder.clone();
+    let folder = node.location.file.folder.clone();
     if let Value::Text(text) = &mut node.value
         && let Some(SecurityOption::SeccompProfile(path)) = option(&text.text)
     {
@@ -65,9 +66,9 @@ fn seccomp_profile(node: &mut Node) {
 
 /// The source of a bind mount in either form.
 fn mount(node: &mut Node, home: Option<&str>) {
-    let folder = node.place.file.folder.clone();
-    let resolve = |source: &str| match (source.strip_prefix('~'), home) {
-        (Some(rest), Some(home)) => format!("{home}{rest}"),
+    let folder = node.location.file.folder.clone();
+    let resolve = |source: &str| match in_home(source, home) {
+        Some(path) => path,
         _ if is_windows_path(source) || source.starts_with('\\') => source.to_owned(),
         _ => absolute(&folder, source),
     };
@@ -90,7 +91,13 @@ fn mount(node: &mut Node, home: Option<&str>) {
     }
 }
 
-/// A relative path as one that starts at `folder`, without `.` and `..`.
+/// Expands a leading `~`.
+fn in_home(path: &str, home: Option<&str>) -> Option<String> {
+    let rest = path.strip_prefix('~')?;
+    Some(format!("{}{rest}", home?))
+}
+
+/// Resolves a path against `folder`, and removes `.` and `..`.
 fn absolute(folder: &Path, path: &str) -> String {
     if Path::new(path).is_absolute() {
         return path.to_owned();

@@ -1,4 +1,6 @@
-//! Profiles: services that are only there when asked for.
+//! Profiles, which enable optional services.
+
+use std::collections::HashSet;
 
 use crate::{
     Error,
@@ -6,7 +8,7 @@ use crate::{
     tree::{Node, Value},
 };
 
-/// Stands for all profiles.
+/// Activates all profiles.
 const ALL: &str = "*";
 
 /// Removes the services whose profiles are not active, and checks that nothing depends on them. Returns the active
@@ -14,7 +16,7 @@ const ALL: &str = "*";
 pub fn apply(tree: &mut Node, active: &[String]) -> Result<Vec<String>, Error> {
     let mut unused: Vec<String> =
         active.iter().filter(|name| !name.is_empty() && *name != ALL).cloned().collect();
-    let mut inactive = Vec::new();
+    let mut inactive = HashSet::new();
     let root = Entry::root(tree);
     if let Some(services) = root.get("services") {
         for (name, service) in services.entries()? {
@@ -22,11 +24,11 @@ pub fn apply(tree: &mut Node, active: &[String]) -> Result<Vec<String>, Error> {
             unused.retain(|name| !profiles.contains(name));
             let is_active = |profile: &String| active.iter().any(|a| a == ALL || a == profile);
             if !profiles.is_empty() && !profiles.iter().any(is_active) {
-                inactive.push(name.to_owned());
+                inactive.insert(name.to_owned());
             }
         }
         for (name, service) in services.entries()? {
-            if !inactive.iter().any(|inactive| inactive == name) {
+            if !inactive.contains(name) {
                 check_dependencies(&service, &services, &inactive)?;
             }
         }
@@ -39,7 +41,11 @@ pub fn apply(tree: &mut Node, active: &[String]) -> Result<Vec<String>, Error> {
     Ok(unused)
 }
 
-fn check_dependencies(service: &Entry, services: &Entry, inactive: &[String]) -> Result<(), Error> {
+fn check_dependencies(
+    service: &Entry,
+    services: &Entry,
+    inactive: &HashSet<String>,
+) -> Result<(), Error> {
     let Some(dependencies) = service.get("depends_on") else { return Ok(()) };
     let names: Vec<(String, Entry)> = match dependencies.node.value {
         Value::Map(_) => {

@@ -1,4 +1,4 @@
-//! Reads one file into trees with the values of variables.
+//! Parses one file and interpolates its values.
 
 use std::{
     collections::HashMap,
@@ -11,35 +11,37 @@ use std::{
 use skep_input::TextError;
 use zeroize::Zeroizing;
 
-use super::{interpolate::interpolate, parent, variables::Variables};
+use super::{
+    parent,
+    state::{LoadState, Origin},
+    variables::Variables,
+};
 use crate::{
-    Error, Note,
+    Error,
+    budget::Budget,
     tree::{File, Node, Text, Value, parse},
 };
 
-/// Files that are read for one project, with all that they include and extend.
+/// Maximum number of Compose files per project, counting included and extended ones.
 const FILES_MAX: usize = 1000;
-
-/// What is known of a project while its files are read.
-#[derive(Default)]
-pub struct Session {
-    pub notes: Vec<Note>,
-    files: usize,
-}
 
 /// Reads the files of one application, which share their variables.
 pub struct Reader<'r> {
     variables: &'r Variables,
-    session: &'r mut Session,
+    state: &'r mut LoadState,
     extended: HashMap<PathBuf, Rc<Vec<Node>>>,
 }
 
 impl<'r> Reader<'r> {
-    pub fn new(variables: &'r Variables, session: &'r mut Session) -> Reader<'r> {
-        Reader { variables, session, extended: HashMap::new() }
+    pub fn new(variables: &'r Variables, state: &'r mut LoadState) -> Reader<'r> {
+        Reader { variables, state, extended: HashMap::new() }
     }
 
-    /// The documents of a file whose services others extend, read once.
+    pub fn budget(&mut self) -> &mut Budget {
+        &mut self.state.budget
+    }
+
+    /// Reads a file that `extends` refers to. The result is cached.
     pub fn read_extended(&mut self, path: &Path) -> Result<Rc<Vec<Node>>, Error> {
         if let Some(documents) = self.extended.get(path) {
             return Ok(documents.clone());
@@ -51,8 +53,8 @@ impl<'r> Reader<'r> {
 
     /// The documents of a file. `-` is the standard input. Relative paths in it start at `folder`.
     pub fn read(&mut self, path: &Path, folder: &Path) -> Result<Vec<Node>, Error> {
-        self.session.files += 1;
-        if self.session.files > FILES_MAX {
+        self.state.files += 1;
+        if self.state.files > FILES_MAX {
             let cause = format!("more than {FILES_MAX} files are included and extended");
             return Err(Error::in_file(path.display().to_string(), cause));
         }
@@ -66,7 +68,7 @@ impl<'r> Reader<'r> {
         };
         let text = text.map_err(|error| Error::in_file(&name, error.to_string()))?;
         let file = Arc::new(File { name, folder: absolute(folder) });
-        let mut documents = parse(&text, &file)?;
+        let mut documents = parse(&text, &file, &mut self.state.budget)?;
         documents.retain(|document| !document.is_null());
         for document in &mut documents {
             if document.as_map().is_none() {
@@ -74,47 +76,35 @@ impl<'r> Reader<'r> {
                     "{} instead of a Compose file: begin with 'services:'",
                     document.kind()
                 );
-                return Err(Error::at(&document.place, cause));
+                return Err(Error::at(&document.location, cause));
             }
-            self.fill(document, &mut Vec::new())?;
+            self.interpolate(document, &mut Vec::new())?;
         }
         Ok(documents)
     }
 
-    /// Puts the values of variables into all values.
-    fn fill(&mut self, node: &mut Node, path: &mut Vec<String>) -> Result<(), Error> {
+    /// Substitutes the variables in all values.
+    fn interpolate(&mut self, node: &mut Node, path: &mut Vec<String>) -> Result<(), Error> {
         match &mut node.value {
             Value::Null => {}
             Value::Text(Text { text, plain }) => {
                 if !text.contains('$') {
                     return Ok(());
                 }
-                let filled = interpolate(text, self.variables);
-                let filled = filled.map_err(|cause| {
-                    Error::at(&node.place, format!("{}: {cause}", path.join(".")))
-                })?;
-                for name in filled.unset {
-                    let reason =
-                        format!("the variable {name} has no value, so nothing is put in its place");
-                    let instead = format!("set it, or write ${{{name}:-}} if that is meant");
-                    self.session.notes.push(Note::new(
-                        &node.place,
-                        path.join("."),
-                        reason,
-                        instead,
-                    ));
-                }
-                (*text, *plain) = (filled.text, false);
+                let (file, line) = (&node.location.file.name, node.location.line);
+                let origin = Origin { file, line, field: &path.join(".") };
+                *text = self.state.interpolate(text, &|name| self.variables.get(name), &origin)?;
+                *plain = false;
             }
             Value::List(items) => {
                 for item in items {
-                    self.fill(item, path)?;
+                    self.interpolate(item, path)?;
                 }
             }
             Value::Map(map) => {
                 for (name, node) in map {
                     path.push(name.clone());
-                    self.fill(node, path)?;
+                    self.interpolate(node, path)?;
                     path.pop();
                 }
             }
@@ -123,7 +113,7 @@ impl<'r> Reader<'r> {
     }
 }
 
-/// The text of a file in any usual encoding.
+/// Reads a text file in any common encoding.
 pub fn read_text(path: &Path) -> Result<Zeroizing<String>, TextError> {
     let bytes = skep_input::read(fs::File::open(path)?)?;
     skep_input::decode(&bytes)

@@ -1,4 +1,4 @@
-//! Lists in which an entry replaces an earlier one of the same key, such as a port that two files publish.
+//! Lists in which an entry replaces an earlier one with the same key, such as a port that two files publish.
 
 use std::collections::HashMap;
 
@@ -36,14 +36,14 @@ pub fn remove_replaced(service: &mut Node) {
 }
 
 fn keep_last(field: &str, items: &mut Vec<Node>) {
-    let mut places: HashMap<String, usize> = HashMap::new();
+    let mut indexes: HashMap<String, usize> = HashMap::new();
     let mut kept: Vec<Node> = Vec::with_capacity(items.len());
     for item in items.drain(..) {
         match key(field, &item) {
-            Some(key) => match places.get(&key) {
-                Some(place) => kept[*place] = item,
+            Some(key) => match indexes.get(&key) {
+                Some(index) => kept[*index] = item,
                 None => {
-                    places.insert(key, kept.len());
+                    indexes.insert(key, kept.len());
                     kept.push(item);
                 }
             },

@@ -1,39 +1,37 @@
-//! The variables that a file is completed with.
+//! The variables that are available for interpolation.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{collections::BTreeMap, path::Path, sync::Arc};
 
-use super::dotenv;
+use super::{dotenv, state::LoadState};
 use crate::error::Error;
 
-/// Values of the environment, and under them those of `.env` files.
+/// Values by name.
+pub type Values = BTreeMap<String, String>;
+
+/// Layers of variables, in order of precedence: the environment, then `.env` files.
 #[derive(Clone, Default)]
-pub struct Variables(BTreeMap<String, String>);
+pub struct Variables(Vec<Arc<Values>>);
 
 impl Variables {
-    pub fn new(env: BTreeMap<String, String>) -> Variables {
-        Variables(env)
-    }
-
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str)
+        self.0.iter().find_map(|layer| layer.get(name)).map(String::as_str)
     }
 
-    /// Sets a variable that has no value yet.
-    pub fn set_default(&mut self, name: &str, value: &str) {
-        self.0.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+    /// Adds values for variables that are not set yet.
+    pub fn with_defaults(&self, values: Values) -> Variables {
+        Variables(self.0.iter().cloned().chain([Arc::new(values)]).collect())
     }
 
-    /// Adds the variables of files where there are none. A later file has precedence over an earlier one.
-    pub fn with_files<P: AsRef<Path>>(&self, files: &[P]) -> Result<Variables, Error> {
-        let mut all = self.clone();
+    /// Adds the variables of `.env` files as defaults. A later file overrides an earlier one.
+    pub fn with_files<P: AsRef<Path>>(
+        &self,
+        files: &[P],
+        state: &mut LoadState,
+    ) -> Result<Variables, Error> {
+        let mut values = Values::new();
         for file in files {
-            for (name, value) in dotenv::read(file.as_ref(), &all)? {
-                // A name without a value means the one of the environment.
-                if let (None, Some(value)) = (self.get(&name), value) {
-                    all.0.insert(name, value);
-                }
-            }
+            dotenv::read(file.as_ref(), self, &mut values, state)?;
         }
-        Ok(all)
+        Ok(self.with_defaults(values))
     }
 }

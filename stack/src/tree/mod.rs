@@ -1,14 +1,16 @@
-//! The text of a file as a tree in which everything knows its file and line.
+//! A YAML tree in which each node has its file and line.
 //!
-//! A scalar stays the text that was written: what it means depends on the field that it stands in. So `22:22` is never a
-//! number of base 60, and `0440` is octal where a file mode is expected.
+//! A scalar is kept as written, because its meaning depends on its field. So `22:22` is never a base-60 number, and
+//! `0440` is octal where a file mode is expected.
 
 mod node;
 mod number;
 mod parse;
+mod repair;
+mod timestamp;
 mod write;
 
-pub use node::{File, Map, Node, Place, Tag, Text, Value};
-pub use number::as_go_prints_it;
+pub use node::{File, Map, Node, SourceLocation, Tag, Text, Value};
+pub use number::canonical;
 pub use parse::parse;
 pub use write::to_yaml;

@@ -7,23 +7,23 @@ use indexmap::IndexMap;
 /// A file that was read.
 #[derive(Debug, PartialEq, Eq)]
 pub struct File {
-    /// As the user named it.
+    /// The path as the user gave it.
     pub name: String,
-    /// Where its relative paths start.
+    /// The base of relative paths in the file.
     pub folder: PathBuf,
 }
 
-/// Where something stands.
+/// The file and line of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct SourceLocation {
     pub file: Arc<File>,
-    /// Counted from 1. A value has the line of its key.
+    /// The line, counted from 1. A value has the line of its key.
     pub line: usize,
 }
 
 #[derive(Clone, Debug)]
 pub struct Node {
-    pub place: Place,
+    pub location: SourceLocation,
     pub tag: Tag,
     pub value: Value,
 }
@@ -47,24 +47,24 @@ pub enum Value {
     Map(Map),
 }
 
-/// In the order of the file.
+/// A mapping, in file order.
 pub type Map = IndexMap<String, Node>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Text {
     pub text: String,
-    /// Without quotes, so that it may be a number or a boolean.
+    /// Whether it is unquoted, and so may be a number or a boolean.
     pub plain: bool,
 }
 
 impl Node {
-    pub fn new(place: Place, value: Value) -> Node {
-        Node { place, tag: Tag::Merge, value }
+    pub fn new(location: SourceLocation, value: Value) -> Node {
+        Node { location, tag: Tag::Merge, value }
     }
 
-    /// Text that is nothing but text.
-    pub fn text(place: Place, text: impl Into<String>) -> Node {
-        Node::new(place, Value::Text(Text { text: text.into(), plain: false }))
+    /// A string that is never read as a number or a boolean.
+    pub fn text(location: SourceLocation, text: impl Into<String>) -> Node {
+        Node::new(location, Value::Text(Text { text: text.into(), plain: false }))
     }
 
     pub fn as_text(&self) -> Option<&str> {
@@ -97,11 +97,34 @@ impl Node {
         matches!(self.value, Value::Null)
     }
 
-    /// What it is, for errors.
+    /// The approximate memory that a copy needs, in bytes.
+    pub fn size(&self) -> usize {
+        size_of::<Node>()
+            + match &self.value {
+                Value::Null => 0,
+                Value::Text(text) => text.text.len(),
+                Value::List(items) => items.iter().map(Node::size).sum(),
+                Value::Map(map) => map
+                    .iter()
+                    .map(|(key, node)| size_of::<String>() + key.len() + node.size())
+                    .sum(),
+            }
+    }
+
+    /// The number of nested lists and mappings.
+    pub fn depth(&self) -> usize {
+        match &self.value {
+            Value::Null | Value::Text(_) => 0,
+            Value::List(items) => 1 + items.iter().map(Node::depth).max().unwrap_or(0),
+            Value::Map(map) => 1 + map.values().map(Node::depth).max().unwrap_or(0),
+        }
+    }
+
+    /// The name of its type, for errors.
     pub fn kind(&self) -> &'static str {
         match self.value {
-            Value::Null => "nothing",
-            Value::Text(_) => "a text",
+            Value::Null => "null",
+            Value::Text(_) => "a string",
             Value::List(_) => "a list",
             Value::Map(_) => "a mapping",
         }

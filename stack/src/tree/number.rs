@@ -1,14 +1,27 @@
-//! Numbers where a text is expected.
+//! Converts unquoted numbers, booleans and timestamps to strings, as Docker does.
 
-/// What Docker makes of an unquoted value that it takes for a number or a boolean, when it needs a text: `1.10` becomes
-/// `1.1`, and `0755` becomes `493`. Other values stay as they are.
-pub fn as_go_prints_it(text: &str) -> String {
+use super::timestamp;
+
+/// The string that Docker makes of an unquoted value: `1.10` becomes `1.1`, and `0755` becomes `493`. Values that YAML
+/// reads as strings are unchanged.
+pub fn canonical(text: &str) -> String {
     match text {
         "true" | "True" | "TRUE" => return "true".into(),
         "false" | "False" | "FALSE" => return "false".into(),
+        "-0" => return text.into(),
         _ => {}
     }
     if !text.starts_with(|c: char| c.is_ascii_digit() || matches!(c, '+' | '-' | '.')) {
+        return text.into();
+    }
+    if let Some(timestamp) = timestamp::canonical(text) {
+        return timestamp;
+    }
+    // After a leading point, underscores are allowed only between digits.
+    let is_digit = |c: char| c.is_ascii_digit();
+    let separates =
+        |(at, _)| text[..at].ends_with(is_digit) && text[at + 1..].starts_with(is_digit);
+    if text.starts_with('.') && !text.match_indices('_').all(separates) {
         return text.into();
     }
     let digits = text.replace('_', "");
@@ -21,7 +34,7 @@ pub fn as_go_prints_it(text: &str) -> String {
     }
 }
 
-/// A whole number as Go reads it: a leading `0`, `0o`, `0x` or `0b` names the base.
+/// Parses an integer as Go does: a leading `0`, `0o`, `0x` or `0b` selects the base.
 fn integer(text: &str) -> Option<i128> {
     let (sign, digits) = match text.as_bytes().first()? {
         b'-' => (-1, &text[1..]),
@@ -40,10 +53,11 @@ fn integer(text: &str) -> Option<i128> {
         return None;
     }
     let number = sign * i128::from(u64::from_str_radix(digits, radix).ok()?);
-    (number >= i128::from(i64::MIN)).then_some(number)
+    // Only a number without a sign may exceed 63 bits.
+    (i64::try_from(number).is_ok() || !text.starts_with(['+', '-'])).then_some(number)
 }
 
-/// Digits with a point or an exponent, and neither `inf` nor `nan`.
+/// Whether the text is a decimal number, which excludes `inf` and `nan`.
 fn is_decimal(text: &str) -> bool {
     let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
     let mantissa = digits.split(['e', 'E']).next().unwrap_or_default();
@@ -53,7 +67,7 @@ fn is_decimal(text: &str) -> bool {
         && digits.chars().all(|c| is_number(c) || matches!(c, 'e' | 'E' | '-' | '+'))
 }
 
-/// The shortest digits that mean the number, with an exponent for what is smaller than 0.0001 or a million and more.
+/// Formats a float as Go does: the shortest form, with an exponent below 0.0001 and from a million.
 fn float(number: f64) -> String {
     let scientific = format!("{number:e}");
     let Some((mantissa, exponent)) = scientific.split_once('e') else { return scientific };
@@ -86,13 +100,15 @@ mod tests {
             ("1500000.0", "1.5e+06"),
             ("0.00001", "1e-05"),
             ("TRUE", "true"),
+            ("2024-01-31", "2024-01-31 00:00:00 +0000 UTC"),
+            ("2024-1-3T1:02:03.50+02:00", "2024-01-03 01:02:03.5 +0200 +0200"),
         ] {
-            assert_eq!(as_go_prints_it(written), printed, "{written}");
+            assert_eq!(canonical(written), printed, "{written}");
         }
     }
 
     #[test]
-    fn texts_stay_as_they_are() {
+    fn strings_are_unchanged() {
         for text in [
             "yes",
             "on",
@@ -106,13 +122,14 @@ mod tests {
             "+",
             "1e",
             "0x",
-            "2024-01-31",
+            "2024-02-30",
+            "._5",
             "-Xmx512m",
             "99999999999999999999x",
             "infinity",
             "127.0.0.1",
         ] {
-            assert_eq!(as_go_prints_it(text), text);
+            assert_eq!(canonical(text), text);
         }
     }
 }

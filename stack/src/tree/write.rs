@@ -1,4 +1,4 @@
-//! Writes a tree as YAML that reads as the same tree, also by `docker stack deploy`.
+//! Writes a tree as YAML that Skep and `docker stack deploy` parse to the same tree.
 
 use std::fmt::Write as _;
 
@@ -7,10 +7,10 @@ use serde_json::Value as Json;
 use super::{Map, Node, Text, Value};
 
 const INDENT: &str = "  ";
-/// Words that YAML 1.1 or 1.2 take for something else than a text.
+/// Words that YAML 1.1 or 1.2 does not read as strings.
 const WORDS: [&str; 9] = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
 
-/// Dollar signs are doubled, since they would be read as variables.
+/// Serializes a tree. Dollar signs are doubled so that they are not read as variables.
 pub fn to_yaml(node: &Node) -> String {
     let mut out = String::new();
     match &node.value {
@@ -22,7 +22,7 @@ pub fn to_yaml(node: &Node) -> String {
 
 fn write_map(out: &mut String, map: &Map, depth: usize) {
     for (index, (name, node)) in map.iter().enumerate() {
-        // The first entry of a mapping in a list stands behind the dash.
+        // The first entry of a mapping in a list is on the line of the dash.
         if index > 0 || !out.ends_with("- ") {
             out.push_str(&INDENT.repeat(depth));
         }
@@ -32,7 +32,7 @@ fn write_map(out: &mut String, map: &Map, depth: usize) {
     }
 }
 
-/// What stands behind a key, up to the end of the line or lines.
+/// Writes the value after a key, including the final newline.
 fn write_value(out: &mut String, node: &Node, depth: usize) {
     match &node.value {
         Value::Null => out.push('\n'),
@@ -63,7 +63,7 @@ fn write_item(out: &mut String, item: &Node, depth: usize) {
         Value::Text(text) => write_text(out, text, depth),
         Value::Null => out.push_str("null\n"),
         Value::Map(_) => out.push_str("{}\n"),
-        // Only extensions have lists in lists. In one line, they need no indentation.
+        // Only extensions have nested lists. Flow style needs no indentation.
         Value::List(_) => {
             let _ = writeln!(out, "{}", json(item));
         }
@@ -99,7 +99,7 @@ fn write_text(out: &mut String, text: &Text, depth: usize) {
     }
 }
 
-/// Whether a text of several lines can stand as it is.
+/// Whether a string can be written as a literal block scalar.
 fn is_block(text: &str) -> bool {
     text.contains('\n')
         && !text.starts_with(char::is_whitespace)
@@ -116,7 +116,7 @@ fn write_word(out: &mut String, text: &str) {
         && !WORDS.contains(&text.to_ascii_lowercase().as_str());
     match is_word {
         true => out.push_str(text),
-        // Strings of JSON are strings of YAML.
+        // A JSON string is a valid YAML string.
         false => {
             let _ = write!(out, "{}", Json::from(text));
         }
@@ -134,11 +134,11 @@ mod tests {
 
     fn read(text: &str) -> Node {
         let file = Arc::new(File { name: "compose.yaml".into(), folder: "/".into() });
-        parse(text, &file).unwrap().remove(0)
+        parse(text, &file, &mut Default::default()).unwrap().remove(0)
     }
 
     #[test]
-    fn what_is_written_reads_as_the_same() {
+    fn yaml_round_trips() {
         let text = r#"services:
   web:
     image: nginx:1.27

@@ -1,10 +1,10 @@
-//! The table of fields in docs/stacks.md is that of the code.
+//! The table of fields in docs/stacks.md matches the code.
 
 use std::{fmt::Write as _, fs, path::Path};
 
 use skep_stack::fields::{FIELDS, Field, Support};
 
-/// Headings of the table, with the beginnings of the paths under them.
+/// The headings of the tables, each with the prefix of its paths.
 const SECTIONS: [(&str, &str); 7] = [
     ("Services", "services.*."),
     ("`deploy` of a service", "services.*.deploy."),
@@ -24,7 +24,7 @@ fn the_page_has_every_field() {
 }
 
 fn tables() -> String {
-    // A field belongs to the longest beginning.
+    // A field belongs to the longest matching prefix.
     let section = |field: &Field| {
         let fitting = SECTIONS.iter().filter(|(_, prefix)| field.path.starts_with(prefix));
         fitting.max_by_key(|(_, prefix)| prefix.len()).map(|(heading, _)| *heading)
@@ -41,7 +41,7 @@ fn tables() -> String {
     text.trim_end().to_owned()
 }
 
-/// Fields of which the same is to be said share a row.
+/// Fields with the same description share a row.
 fn rows<'f>(fields: impl Iterator<Item = &'f Field>, prefix: &str) -> Vec<(String, String)> {
     let mut rows: Vec<(String, String)> = Vec::new();
     for field in fields {

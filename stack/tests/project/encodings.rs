@@ -1,4 +1,4 @@
-//! Files as people save them mean the same as a clean one, or the error says what to change.
+//! Encodings and spellings do not change the meaning of a file, or the error says what to change.
 
 use super::{Files, file, service};
 
@@ -17,6 +17,7 @@ fn the_way_in_which_a_file_is_saved_does_not_matter() {
         ("as UTF-16, big end first", [b"\xFE\xFF".to_vec(), utf16(u16::to_be_bytes)].concat()),
         ("with a document marker", format!("---\n{TEXT}...\n").into_bytes()),
         ("with empty lines", TEXT.replace('\n', "\n\n").into_bytes()),
+        ("with tabs after colons", TEXT.replace(": ", ":\t").into_bytes()),
         ("with quotes", TEXT.replace("nginx:1.27", "'nginx:1.27'").into_bytes()),
     ] {
         let files = Files::new(&[("compose.yaml", bytes)]);
@@ -25,12 +26,11 @@ fn the_way_in_which_a_file_is_saved_does_not_matter() {
 }
 
 #[test]
-fn what_cannot_be_read_is_named_with_its_line() {
+fn syntax_errors_name_the_line() {
     for (text, error) in [
-        ("services:\n  web:\n    image:\ta\n", "compose.yaml:3: a tab after ':': write a space"),
         (
             "services:\n\tweb:\n\t\timage: a\n",
-            "compose.yaml:2: indented with a tab: YAML takes spaces only",
+            "compose.yaml:2: indented with a tab: YAML allows only spaces",
         ),
         (
             "services:\n  web:\n    image: “nginx”\n",
@@ -39,7 +39,7 @@ fn what_cannot_be_read_is_named_with_its_line() {
         ("services:\n  web:\n\u{a0}   image: a\n", "compose.yaml:3: a non-breaking space"),
         (
             "services:\n  web: {image: a}\n  web: {image: b}\n",
-            "compose.yaml:3: 'web' is already in line 2: remove one of them",
+            "compose.yaml:3: 'web' is already defined on line 2: remove one of them",
         ),
         ("- a\n", "compose.yaml:1: a list instead of a Compose file: begin with 'services:'"),
         ("", "compose.yaml: the file is empty"),
@@ -58,6 +58,20 @@ fn what_cannot_be_read_is_named_with_its_line() {
         latin1.error(),
         "compose.yaml: line 3 is neither UTF-8 nor UTF-16: save the text as UTF-8"
     );
+}
+
+#[test]
+fn invalid_yaml_that_docker_accepts_is_accepted() {
+    for fields in [
+        "command: [\n  cat,\n  '-'\n]",
+        "command: [\ncat, \"-\"\n]",
+        "command: [cat, -]",
+        "hostname: ä\ncommand: \"cat\n-\"# comment",
+        "command: >-# comment\n  cat -",
+        "<<: {\n  command: cat -\n}",
+    ] {
+        assert_eq!(service(fields).container().args, ["cat", "-"], "{fields}");
+    }
 }
 
 #[test]

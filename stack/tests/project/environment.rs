@@ -38,6 +38,34 @@ fn a_missing_variable_is_an_error_only_if_the_file_says_so() {
 }
 
 #[test]
+fn unset_variables_in_env_files_have_one_note_each() {
+    let service = "{image: a, hostname: $P, env_file: [{path: a.env}]}";
+    let files = Files::new(&[
+        ("compose.yaml", format!("services:\n  a: {service}\n  b: {service}").as_str()),
+        (".env", "# comment\nP=a$bc\n"),
+        ("a.env", "Q=$de\n"),
+    ]);
+    assert_eq!(files.container().hostname, "a");
+    let project = files.load().unwrap();
+    let notes: Vec<_> = project.notes().iter().map(|note| files.short(&note.to_string())).collect();
+    assert_eq!(
+        notes,
+        [
+            ".env:2: P: the variable bc is not set, so it is replaced by an empty string; set it, or write ${bc:-}, or $$ for a dollar sign",
+            "a.env:1: Q: the variable de is not set, so it is replaced by an empty string; set it, or write ${de:-}, or $$ for a dollar sign",
+        ]
+    );
+}
+
+#[test]
+fn an_env_file_can_use_the_service_environment_and_earlier_files() {
+    let compose = "services:\n  web: {image: a, environment: [A=1], env_file: [{path: b.env}, {path: c.env}]}";
+    let files =
+        Files::new(&[("compose.yaml", compose), ("b.env", "B=2\nNONE\n"), ("c.env", "C=$A$B")]);
+    assert_eq!(files.container().env, ["A=1", "B=2", "C=12"]);
+}
+
+#[test]
 fn variables_of_a_container_come_from_several_places() {
     let compose = "\
 services:

@@ -82,21 +82,21 @@ fn other_applications_are_included() {
 }
 
 #[test]
-fn circles_are_refused() {
+fn cycles_are_refused() {
     let include = Files::new(&[
         ("compose.yaml", "include: [a.yaml]\nservices: {}\n"),
         ("a.yaml", "include: [b.yaml]\n"),
         ("b.yaml", "include: [a.yaml]\n"),
     ]);
-    assert_eq!(include.error(), "b.yaml:1: include: files include each other in a circle");
+    assert_eq!(include.error(), "b.yaml:1: include: files include each other in a cycle");
     assert_eq!(
         file("services:\n  a: {extends: b}\n  b: {extends: a}\n").error(),
-        "compose.yaml:2: services.a.extends: services extend each other in a circle"
+        "compose.yaml:2: services.a.extends: services extend each other in a cycle"
     );
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn errors_name_missing_files_and_services() {
     for (text, error) in [
         (
             "services:\n  a: {extends: {service: b, file: none.yaml}}",
@@ -109,7 +109,7 @@ fn what_is_missing_is_named() {
         ("include: [none.yaml]", "compose.yaml:1: include: none.yaml: "),
         (
             "include: [\"https://example.com/a.yaml\"]",
-            "compose.yaml:1: include: 'https://example.com/a.yaml' is not on this machine",
+            "compose.yaml:1: include: 'https://example.com/a.yaml' is not a local file",
         ),
     ] {
         let found = file(text).error();

@@ -1,10 +1,82 @@
-//! Files that would expand to more than a machine can hold are refused at once.
+//! Files that would expand beyond the limits are rejected quickly.
 
-use std::{fmt::Write as _, fs, path::Path};
+use std::{fmt::Write as _, fs, path::Path, time::Instant};
 
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
 use super::{Files, file, service};
+
+const TOO_LARGE: &str = "the project expands to more than 256 MiB";
+
+#[test]
+fn variables_expand_up_to_a_limit() {
+    let mut env = "A0=xxxxxxxx\n".to_owned();
+    for level in 1..=10 {
+        writeln!(env, "A{level}={}", format!("$A{}", level - 1).repeat(10)).unwrap();
+    }
+    let error = Files::new(&[("compose.yaml", "services: {}"), (".env", &env)]).error();
+    assert_eq!(error, ".env:7: A6: the value expands to more than 4 MiB: shorten A5");
+}
+
+#[test]
+fn copies_of_a_large_value_have_a_limit() {
+    let large = "x".repeat(1 << 20);
+    let env = format!("A={large}");
+    for fields in
+        ["hostname: $A", "environment: [A]", "env_file: .env", "label_file: .env", "extends: base"]
+    {
+        let mut text = "services:\n  base: {image: a, hostname: $A}\n".to_owned();
+        (0..300).for_each(|number| writeln!(text, "  s{number}: {{image: a, {fields}}}").unwrap());
+        let error = Files::new(&[("compose.yaml", &text), (".env", &env)]).error();
+        assert!(error.contains(TOO_LARGE), "{fields}: {error}");
+    }
+}
+
+#[test]
+fn aliases_count_towards_the_nesting_limit() {
+    let (open, close) = ("[".repeat(40), "]".repeat(40));
+    let error = file(&format!("x-a: &a {open}{close}\nx-b: {open}*a{close}")).error();
+    assert_eq!(error, "compose.yaml:2: more than 64 levels of nesting");
+}
+
+/// Services that share an anchor and each have a network, a secret and a dependency. Every other one is inactive.
+fn large_project(services: usize) -> Files {
+    let labels: String = (0..20).map(|number| format!("l{number}: v, ")).collect();
+    let mut text = format!("x-a: &a {{image: a, labels: {{{labels}}}}}\nservices:\n");
+    let (mut networks, mut secrets) = ("networks:\n".to_owned(), "secrets:\n".to_owned());
+    for n in 0..services {
+        let fields =
+            format!("networks: [n{n}], secrets: [k{n}], depends_on: [s{}], user: $U{n}", n / 2);
+        writeln!(
+            text,
+            "  s{n}: {{<<: *a, {fields}}}\n  off{n}: {{extends: s{n}, profiles: [off]}}"
+        )
+        .unwrap();
+        writeln!(networks, "  n{n}:").unwrap();
+        writeln!(secrets, "  k{n}: {{environment: U{n}}}").unwrap();
+    }
+    let env: String = (0..services).map(|n| format!("U{n}={n}\n")).collect();
+    Files::new(&[("compose.yaml", text + &networks + &secrets), (".env", env)])
+}
+
+#[test]
+fn five_thousand_services_are_within_the_limits() {
+    let objects = large_project(5000).objects().unwrap();
+    assert_eq!([objects.services.len(), objects.networks.len(), objects.secrets.len()], [5000; 3]);
+}
+
+#[test]
+#[ignore = "measures time"]
+fn reading_takes_linear_time() {
+    let seconds = [625, 2500, 10_000].map(|services| {
+        let files = large_project(services);
+        let start = Instant::now();
+        files.objects().unwrap();
+        start.elapsed().as_secs_f64()
+    });
+    println!("{seconds:.2?} s");
+    assert!(seconds[2] < seconds[0] * 16.0 * 2.0, "{seconds:?}");
+}
 
 #[test]
 fn anchors_expand_up_to_a_limit() {
@@ -14,10 +86,10 @@ fn anchors_expand_up_to_a_limit() {
         writeln!(text, "x-{level}: &a{level} [{aliases}]").unwrap();
     }
     let error = file(&text).error();
-    assert!(error.ends_with("the anchors of this file expand to too much text"), "{error}");
+    assert!(error.contains(TOO_LARGE), "{error}");
     let long = "x".repeat(1 << 20);
     let error = file(&format!("x-a: &a {long}\nx-b: [{}]", "*a, ".repeat(1000))).error();
-    assert!(error.ends_with("the anchors of this file expand to too much text"), "{error}");
+    assert!(error.contains(TOO_LARGE), "{error}");
 }
 
 #[test]
@@ -50,7 +122,7 @@ fn included_files_and_ports_have_a_limit() {
 
 /// More seeds with `SKEP_STACK_SEEDS`.
 #[test]
-fn damaged_files_are_errors_and_no_panics() {
+fn damaged_files_are_errors_and_not_panics() {
     let seeds = std::env::var("SKEP_STACK_SEEDS").map_or(2, |seeds| seeds.parse().unwrap());
     let pieces = [
         "\t", ":", "- ", "{", "]", "\"", "$", "${", "*a", "&a ", "!reset ", "\n", "ä", "0", "%",

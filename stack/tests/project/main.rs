@@ -1,5 +1,6 @@
 //! Reads projects from files on disk, through the crate's public interface.
 
+mod differential;
 mod documented;
 mod encodings;
 mod environment;
@@ -65,7 +66,7 @@ impl Files {
         self.objects().err().expect("an error")
     }
 
-    /// A text without the folder of the files.
+    /// Removes the temporary folder from paths in a text.
     pub fn short(&self, text: &str) -> String {
         text.replace(&format!("{}/", self.folder.path().display()), "")
     }

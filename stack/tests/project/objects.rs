@@ -1,7 +1,7 @@
 //! Fields that `docker stack deploy` refuses or ignores, and errors in values. What both do is compared with Docker itself in
 //! `ctl/tests/stack_files`.
 
-use skep_proto::swarmkit::{mount, service_spec::Mode};
+use skep_proto::swarmkit::{mount, secret_reference::Target, service_spec::Mode};
 use skep_stack::{Condition, Dependency};
 
 use super::{file, service};
@@ -55,7 +55,7 @@ fn older_fields_set_what_newer_ones_set() {
 }
 
 #[test]
-fn memory_is_mounted() {
+fn tmpfs_and_shm_size_become_mounts() {
     let container =
         service("shm_size: 128m\ntmpfs: [/run, \"/tmp:size=64m,mode=1777,noexec\"]").container();
     let mounts: Vec<_> = container
@@ -78,7 +78,61 @@ fn memory_is_mounted() {
 }
 
 #[test]
-fn more_of_a_container() {
+fn tmpfs_options_that_engines_reject_are_left_out_with_a_note() {
+    let files = service("tmpfs: /t:rw,nosuid,uid=1000,size=50%,noexec,exec,ro");
+    let mount = files.container().mounts.remove(0);
+    assert!(mount.readonly);
+    assert_eq!(mount.tmpfs_options.unwrap().options, r#"[["exec"]]"#);
+    assert_eq!(
+        files.load().unwrap().notes()[0].reason,
+        "'uid=1000,size=50%' is not supported in swarm mode, so /t is mounted without it"
+    );
+}
+
+#[test]
+fn a_mode_in_a_string_is_octal() {
+    for (mode, expected) in
+        [("'440'", 0o440), ("'${M:-440}'", 0o440), ("0440", 0o440), ("0o440", 0o440), ("440", 440)]
+    {
+        let files = file(&format!(
+            "services: {{a: {{image: a, secrets: [{{source: k, mode: {mode}}}]}}}}\nsecrets: {{k: {{external: true}}}}"
+        ));
+        for files in [file(&files.load().unwrap().to_yaml()), files] {
+            let Target::File(target) = files.container().secrets.remove(0).target.unwrap();
+            assert_eq!(target.mode, expected, "{mode}");
+        }
+    }
+}
+
+#[test]
+fn a_platform_is_a_system_or_an_architecture_or_both() {
+    for (platform, expected) in [
+        ("linux", &["linux/"][..]),
+        ("Windows", &["windows/"]),
+        ("amd64", &["/amd64"]),
+        ("linux/x86-64", &["linux/amd64"]),
+        ("linux/arm64/v8", &["linux/arm64"]),
+        ("''", &[]),
+    ] {
+        let task =
+            service(&format!("platform: {platform}")).services()["web"].task.clone().unwrap();
+        let platforms = &task.placement.as_ref().unwrap().platforms;
+        let found: Vec<_> =
+            platforms.iter().map(|own| format!("{}/{}", own.os, own.architecture)).collect();
+        assert_eq!(found, expected);
+    }
+}
+
+#[test]
+fn logging_options_need_no_driver() {
+    let task =
+        service("logging: {options: {max-size: 1m}}").services()["web"].task.clone().unwrap();
+    let driver = task.log_driver.as_ref().unwrap();
+    assert_eq!((driver.name.as_str(), driver.options["max-size"].as_str()), ("", "1m"));
+}
+
+#[test]
+fn groups_dns_options_and_privileges_are_set() {
     let container = service("group_add: [audio, 44]\ndns_opt: [ndots:1]\nsecurity_opt: [no-new-privileges, \"label:type:spc_t\"]").container();
     assert_eq!(container.groups, ["audio", "44"]);
     assert_eq!(container.dns_config.unwrap().options, ["ndots:1"]);
@@ -111,18 +165,15 @@ fn errors_name_the_value_and_what_to_write() {
         ("ports: [web]", "services.web.ports: invalid port 'web'"),
         (
             "volumes: [\"data:/data\"]",
-            "services.web.volumes: 'data' is missing under 'volumes': declare it there",
+            "services.web.volumes: 'data' is not declared: add it under 'volumes'",
         ),
         (
             "networks: [front]",
-            "services.web.networks: 'front' is missing under 'networks': declare it there",
+            "services.web.networks: 'front' is not declared: add it under 'networks'",
         ),
-        (
-            "secrets: [key]",
-            "services.web.secrets: 'key' is missing under 'secrets': declare it there",
-        ),
-        ("environment: text", "services.web.environment: a text: write a mapping"),
-        ("command: \"echo 'a\"", "services.web.command: a quote is not closed"),
+        ("secrets: [key]", "services.web.secrets: 'key' is not declared: add it under 'secrets'"),
+        ("environment: text", "services.web.environment: a string: write a mapping"),
+        ("command: \"echo 'a\"", "services.web.command: missing closing quote"),
         ("depends_on: [db]", "services.web.depends_on: there is no service 'db'"),
         (
             "restart: sometimes",
@@ -130,7 +181,7 @@ fn errors_name_the_value_and_what_to_write() {
         ),
         (
             "secrets:\n  - source: a\n    mode: 999",
-            "services.web.secrets: 'a' is missing under 'secrets': declare it there",
+            "services.web.secrets: 'a' is not declared: add it under 'secrets'",
         ),
     ] {
         assert_eq!(

@@ -1,0 +1,134 @@
+//! Resolves the environment of each service, and reads its `env_file` and `label_file`.
+
+use std::{cell::RefCell, collections::HashMap, path::Path};
+
+use super::{
+    dotenv,
+    read::read_text,
+    state::LoadState,
+    variables::{Values, Variables},
+};
+use crate::{
+    Error,
+    forms::Entry,
+    tree::{Node, Value},
+};
+
+/// The values of a service that depend on variables and other files.
+#[derive(Default)]
+pub struct Resolved {
+    /// Sorted `NAME=VALUE`, or `NAME` if it has no value.
+    pub env: Vec<String>,
+    /// The labels from `label_file`.
+    pub labels: Values,
+}
+
+/// Resolves all services. The result is keyed by the names in the file.
+pub fn resolve(
+    tree: &Node,
+    variables: &Variables,
+    state: &mut LoadState,
+) -> Result<HashMap<String, Resolved>, Error> {
+    let Some(services) = Entry::root(tree).get("services") else { return Ok(HashMap::new()) };
+    let resolve = |(name, service): (&str, Entry)| {
+        let env = env(&service, variables, state)?;
+        Ok((name.to_owned(), Resolved { env, labels: labels(&service, variables, state)? }))
+    };
+    services.entries()?.map(resolve).collect()
+}
+
+/// `environment` overrides `env_file`, and a name without a value takes that of the project's variable.
+fn env(
+    service: &Entry,
+    variables: &Variables,
+    state: &mut LoadState,
+) -> Result<Vec<String>, Error> {
+    let mut own = Values::new();
+    let mut unset = Vec::new();
+    for (name, value) in service.read_or_default("environment", Entry::pairs)? {
+        match (value, variables.get(&name)) {
+            (Some(value), _) => {
+                own.insert(name, value);
+            }
+            (None, Some(value)) => {
+                state.budget.spend(value.len()).map_err(|cause| service.refuse(cause))?;
+                own.insert(name, value.to_owned());
+            }
+            (None, None) => unset.push(name),
+        }
+    }
+    let mut all = Values::new();
+    if let Some(files) = service.get("env_file") {
+        let visible = variables.with_defaults(own.clone());
+        let files = match files.node.value {
+            Value::List(_) => files.items()?.collect(),
+            _ => vec![files],
+        };
+        for file in files {
+            read_env_file(&file, &visible, &mut all, state)?;
+        }
+    }
+    all.extend(own);
+    for name in &unset {
+        all.remove(name);
+    }
+    let mut env: Vec<String> =
+        all.iter().map(|(name, value)| format!("{name}={value}")).chain(unset).collect();
+    env.sort();
+    Ok(env)
+}
+
+/// A plain path is read as `docker stack deploy` reads it, which keeps quotes. The long form is read as a `.env` file.
+fn read_env_file(
+    file: &Entry,
+    variables: &Variables,
+    values: &mut Values,
+    state: &mut LoadState,
+) -> Result<(), Error> {
+    if file.node.as_map().is_none() {
+        return read_raw(file, file.text()?, variables, values, state);
+    }
+    let path = file.get("path").ok_or_else(|| file.refuse("missing 'path: FILE'"))?.text()?;
+    if !file.read("required", Entry::boolean)?.unwrap_or(true) && !Path::new(path).exists() {
+        return Ok(());
+    }
+    match file.read("format", |format| format.word(&["raw"]))? {
+        Some(_) => read_raw(file, path, variables, values, state),
+        None => dotenv::read(path.as_ref(), variables, values, state)
+            .map_err(|error| file.refuse(error)),
+    }
+}
+
+fn read_raw(
+    entry: &Entry,
+    path: &str,
+    variables: &Variables,
+    values: &mut Values,
+    state: &mut LoadState,
+) -> Result<(), Error> {
+    let text =
+        read_text(path.as_ref()).map_err(|error| entry.refuse(format_args!("{path}: {error}")))?;
+    state.budget.spend(text.len()).map_err(|cause| entry.refuse(cause))?;
+    let budget = RefCell::new(&mut state.budget);
+    let lookup = |name: &str| {
+        let value = variables.get(name);
+        budget.borrow_mut().spend(value.map_or(0, str::len))?;
+        Ok(value.map(str::to_owned))
+    };
+    let found = skep_input::assignments(&text, &lookup)
+        .map_err(|(line, cause)| entry.refuse(format_args!("{path}:{line}: {cause}")))?;
+    let pairs = found.iter().filter_map(|text| text.split_once('='));
+    values.extend(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    Ok(())
+}
+
+fn labels(service: &Entry, variables: &Variables, state: &mut LoadState) -> Result<Values, Error> {
+    let mut labels = Values::new();
+    if let Some(files) = service.get("label_file") {
+        for file in files.texts()? {
+            dotenv::read(file.as_ref(), variables, &mut labels, state)
+                .map_err(|error| files.refuse(error))?;
+        }
+    }
+    Ok(labels)
+}

@@ -2,8 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{Application, env_files, merge::merge, parent, state::LoadState, variables::Variables};
-use crate::{Error, forms::Entry, tree::Node};
+use super::{
+    Application, env_files, merge::merge, parent, services_mut, state::LoadState,
+    variables::Variables,
+};
+use crate::{
+    Error,
+    forms::Entry,
+    tree::{Node, Value},
+};
 
 /// Maximum nesting of `include`.
 const DEPTH_MAX: usize = 32;
@@ -30,10 +37,13 @@ pub fn apply(
             return Err(include.refuse("files include each other in a cycle"));
         }
         let ancestors = [ancestors, &[main]].concat();
-        let included = application.load(state, &ancestors).map_err(|error| match error.line {
-            0 => include.refuse(error),
-            _ => error,
-        })?;
+        let mut included =
+            application.load(state, &ancestors).map_err(|error| match error.line {
+                0 => include.refuse(error),
+                _ => error,
+            })?;
+        inherit_environment(&mut included, &application.variables, state)
+            .map_err(|cause| include.refuse(cause))?;
         trees.push(included);
     }
     SECTIONS.into_iter().try_for_each(|section| merge_section(tree, &mut trees, section))
@@ -71,6 +81,27 @@ fn read(
         named.into_iter().filter(|file| file != Path::new("/dev/null")).collect();
     let variables = variables.with_files(&env_files(&named, &folder), state)?;
     Ok(Application { files, folder, variables })
+}
+
+/// Completes `environment: [NAME]` from the variables of the included application.
+fn inherit_environment(
+    tree: &mut Node,
+    variables: &Variables,
+    state: &mut LoadState,
+) -> Result<(), String> {
+    for service in services_mut(tree) {
+        let environment = service.as_map_mut().and_then(|fields| fields.get_mut("environment"));
+        let Some(Node { value: Value::List(items), .. }) = environment else { continue };
+        for item in items {
+            if let Some(name) = item.as_text()
+                && let Some(value) = variables.get(name)
+            {
+                state.budget.spend(value.len())?;
+                *item = Node::text(item.location.clone(), format!("{name}={value}"));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Merges a section of the included trees into `tree`. An earlier include overrides a later one.

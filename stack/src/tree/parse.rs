@@ -240,6 +240,7 @@ fn merge_tag(location: &SourceLocation, handle: &str, suffix: &str) -> Result<Ta
         ("!", "reset") => Ok(Tag::Reset),
         ("!", "override") => Ok(Tag::Replace),
         _ => {
+            let handle = if handle == CORE_TAGS { "!!" } else { handle };
             let cause = format!("unknown tag '{handle}{suffix}': use !reset or !override");
             Err(Error::at(location, cause))
         }

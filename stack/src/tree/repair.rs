@@ -4,7 +4,7 @@ use granit_parser::{ErrorKind, ScanError};
 
 use super::parse::events;
 
-/// Each repair parses the text again, so this limits the total length that is parsed.
+/// Each repair parses the text again, so the number of repairs times the length of the text is limited to this.
 const PARSED_BYTES_MAX: usize = 16 << 20;
 
 /// Repairs a text for as long as its first syntax error is one that Docker tolerates. `None` if nothing was repaired.
@@ -31,6 +31,25 @@ fn edit(text: &str, error: &ScanError) -> Option<String> {
         ErrorKind::PlainScalarStartsWithDashFlowIndicator => {
             Some(format!("{before}'-'{}", after.strip_prefix('-')?))
         }
+        // A line between brackets that is indented with tabs.
+        ErrorKind::TabInBlockIndentation => {
+            let (lines, indentation) = before.split_at(before.rfind('\n')? + 1);
+            let is_repairable = indentation.contains('\t') && ends_in_brackets(lines);
+            is_repairable.then(|| format!("{lines}{}{after}", indentation.replace('\t', " ")))
+        }
         _ => None,
     }
+}
+
+/// Whether a text ends inside a flow collection.
+fn ends_in_brackets(text: &str) -> bool {
+    events(text).find_map(Result::err).is_some_and(|error| {
+        matches!(
+            error.kind(),
+            ErrorKind::UnclosedFlowCollection { .. }
+                | ErrorKind::UnexpectedEofFlowSequence
+                | ErrorKind::UnexpectedEofFlowMapping
+                | ErrorKind::UnexpectedEofImplicitFlowMapping
+        )
+    })
 }

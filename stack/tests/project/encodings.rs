@@ -66,6 +66,7 @@ fn invalid_yaml_that_docker_accepts_is_accepted() {
         "command: [\n  cat,\n  '-'\n]",
         "command: [\ncat, \"-\"\n]",
         "command: [cat, -]",
+        "command: [\n\tcat,\n\t'-',\n\t]",
         "hostname: ä\ncommand: \"cat\n-\"# comment",
         "command: >-# comment\n  cat -",
         "<<: {\n  command: cat -\n}",

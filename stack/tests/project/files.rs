@@ -65,7 +65,7 @@ fn other_applications_are_included() {
         ),
         (
             "db/compose.yaml",
-            "services:\n  db:\n    image: postgres:${VERSION}\n    volumes: [\"data:/data\", \"./init:/init\"]\nvolumes: {data: }\n",
+            "services:\n  db:\n    image: postgres:${VERSION}\n    environment: [VERSION]\n    volumes: [\"data:/data\", \"./init:/init\"]\nvolumes: {data: }\n",
         ),
         ("db/.env", "VERSION=16\n"),
         ("mail/a.yaml", "services:\n  mail: {image: a}\n"),
@@ -75,6 +75,7 @@ fn other_applications_are_included() {
     let services = files.services();
     let (db, mail) = (container(&services["db"]), container(&services["mail"]));
     assert_eq!((db.image.as_str(), mail.image.as_str()), ("postgres:16", "b:2"));
+    assert_eq!(db.env, ["VERSION=16"]);
     assert_eq!(
         (db.mounts[0].source.as_str(), files.short(&db.mounts[1].source)),
         ("shop_data", "db/init".into())

@@ -20,6 +20,7 @@ const DIFFERENCES: &[(&str, &[&str])] = &[
         "Compose rejects the type or the unit, but the meaning is clear",
         &[
             "hostname: 1",
+            "labels:",
             "command: [sleep, 1]",
             "labels: {1: a}",
             "labels: {a: .inf}",
@@ -31,9 +32,27 @@ const DIFFERENCES: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "It is valid YAML or JSON that Compose's parser rejects",
-        &["command:\n-\ta", "hostname: |\n  \ta", r#"hostname: "\ud83d\ude00""#],
+        "Compose's parser rejects it, but it is valid YAML or JSON, or differs from that only in tabs",
+        &[
+            "command:\n-\ta",
+            "tty: true\n\t\n\t# comment",
+            "command: [a ? b]",
+            "labels: {a: :b}",
+            "hostname: &a:b c",
+            "labels:\n  \ta: b",
+            "hostname: |\n  \ta",
+            r#"hostname: "\ud83d\ude00""#,
+        ],
     ),
+    (
+        "In an `env_file`, Compose makes `=a` or an unterminated last line `a` a variable without a name, which engines reject",
+        &[],
+    ),
+    (
+        "A secret or config in an included file reads `environment` from the main project, so that printing the merged file reveals no payload",
+        &[],
+    ),
+    ("`label_file` may also use the project's variables, like every other env file", &[]),
     ("A swarm has no such value", &["mem_limit: -1", "secrets: [{source: key, mode: 0o10000}]"]),
     (
         "One letter before `:/` is a volume; write a Windows drive with a backslash",

@@ -9,7 +9,7 @@ pub fn env_file(random: &mut Random) -> Case {
     let env = random.encode(&text);
     if random.one_in(3) {
         let fields = "env_file: [{path: service.env}]\nenvironment: {C: own}";
-        // Compose makes a nameless variable of a last line that has neither a value nor a line end.
+        // Compose misreads a last line that has neither a value nor a line end.
         return Case { service_env: env + "\n", ..Case::service(fields) };
     }
     let probes: String =
@@ -90,7 +90,7 @@ fn variable(random: &mut Random, depth: usize) -> String {
         }
         13 => random
             .pick(&[
-                "${", "${}", "${1}", "${ A}", "${A }", "${A:}", "${A:=a}", "${A/a}", "${#A}",
+                "${", "${-}", "${1}", "${ A}", "${A }", "${A:}", "${A:=a}", "${A/a}", "${#A}",
                 "${A:-",
             ])
             .into(),

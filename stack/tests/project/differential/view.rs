@@ -55,7 +55,12 @@ pub fn of_compose(case: &SavedCase, project: &Value, log: &str) -> Value {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let number =
         |value: &Value| value.as_u64().or_else(|| value.as_str()?.parse().ok()).unwrap_or(0);
-    let env = service["environment"].as_object().into_iter().flatten();
+    // Skep deliberately ignores a variable without a name.
+    let env = service["environment"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(name, _)| !name.is_empty());
     let env = env.map(|(name, value)| {
         value.as_str().map_or(name.clone(), |value| format!("{name}={value}"))
     });

@@ -288,11 +288,13 @@ fn flow(random: &mut Random, open: char, items: &[&str], close: char) -> String 
         "\n^  ",
         " # c\n",
         "\n\n# c\n ",
-        "\n \t",
+        "\n  \t",
     ];
     let mut text = format!("{}{open}", random.pick(&[" ", " ", "\n  ", " &list "]));
     for (index, item) in items.iter().enumerate() {
-        text += &format!("{}{item}{}", random.pick(&gaps), random.pick(&gaps));
+        let before =
+            if random.one_in(8) { random.pick(&["\n\t", "\n^\t\t"]) } else { random.pick(&gaps) };
+        text += &format!("{before}{item}{}", random.pick(&gaps));
         if index + 1 < items.len() || random.one_in(3) {
             text.push(',');
         }

@@ -25,8 +25,10 @@ fn copies_of_a_large_value_have_a_limit() {
     for fields in
         ["hostname: $A", "environment: [A]", "env_file: .env", "label_file: .env", "extends: base"]
     {
-        let mut text = "services:\n  base: {image: a, hostname: $A}\n".to_owned();
-        (0..300).for_each(|number| writeln!(text, "  s{number}: {{image: a, {fields}}}").unwrap());
+        // The list uses most of the limit quickly.
+        let mut text = format!("x-a: [{}]\n", "$A, ".repeat(245));
+        text += "services:\n  base: {image: a, hostname: $A}\n";
+        (0..15).for_each(|number| writeln!(text, "  s{number}: {{image: a, {fields}}}").unwrap());
         let error = Files::new(&[("compose.yaml", &text), (".env", &env)]).error();
         assert!(error.contains(TOO_LARGE), "{fields}: {error}");
     }

@@ -65,7 +65,7 @@ fn other_applications_are_included() {
         ),
         (
             "db/compose.yaml",
-            "services:\n  db:\n    image: postgres:${VERSION}\n    volumes: [\"data:/data\", \"./init:/init\"]\nvolumes: {data: }\n",
+            "services:\n  db:\n    image: postgres:${VERSION}\n    environment: [VERSION]\n    volumes: [\"data:/data\", \"./init:/init\"]\nvolumes: {data: }\n",
         ),
         ("db/.env", "VERSION=16\n"),
         ("mail/a.yaml", "services:\n  mail: {image: a}\n"),
@@ -75,6 +75,7 @@ fn other_applications_are_included() {
     let services = files.services();
     let (db, mail) = (container(&services["db"]), container(&services["mail"]));
     assert_eq!((db.image.as_str(), mail.image.as_str()), ("postgres:16", "b:2"));
+    assert_eq!(db.env, ["VERSION=16"]);
     assert_eq!(
         (db.mounts[0].source.as_str(), files.short(&db.mounts[1].source)),
         ("shop_data", "db/init".into())
@@ -82,21 +83,21 @@ fn other_applications_are_included() {
 }
 
 #[test]
-fn circles_are_refused() {
+fn cycles_are_refused() {
     let include = Files::new(&[
         ("compose.yaml", "include: [a.yaml]\nservices: {}\n"),
         ("a.yaml", "include: [b.yaml]\n"),
         ("b.yaml", "include: [a.yaml]\n"),
     ]);
-    assert_eq!(include.error(), "b.yaml:1: include: files include each other in a circle");
+    assert_eq!(include.error(), "b.yaml:1: include: files include each other in a cycle");
     assert_eq!(
         file("services:\n  a: {extends: b}\n  b: {extends: a}\n").error(),
-        "compose.yaml:2: services.a.extends: services extend each other in a circle"
+        "compose.yaml:2: services.a.extends: services extend each other in a cycle"
     );
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn errors_name_missing_files_and_services() {
     for (text, error) in [
         (
             "services:\n  a: {extends: {service: b, file: none.yaml}}",
@@ -109,7 +110,7 @@ fn what_is_missing_is_named() {
         ("include: [none.yaml]", "compose.yaml:1: include: none.yaml: "),
         (
             "include: [\"https://example.com/a.yaml\"]",
-            "compose.yaml:1: include: 'https://example.com/a.yaml' is not on this machine",
+            "compose.yaml:1: include: 'https://example.com/a.yaml' is not a local file",
         ),
     ] {
         let found = file(text).error();

@@ -43,6 +43,9 @@ const TABLE: &[(&str, Exposure, Exposure)] = &[
     ("docker.swarmkit.v1.ResourceAllocator", Leader, Leader),
     ("docker.swarmkit.v1.Dispatcher", Leader, Leader),
     ("skep.v1.Daemon", Absent, Here),
+    ("skep.v1.Deployments", Here, Leader),
+    // Any manager validates a stack, also while a stock or older one leads.
+    ("skep.v1.Deployments/PlanDeployment", Here, Here),
     ("skep.v1.Diagnosis", Here, Here),
     ("skep.v1.Diagnosis/Diagnose", Absent, Here),
     ("skep.v1.RaftAdmin", Absent, Here),
@@ -72,6 +75,8 @@ const REPEATABLE: &[&str] = &[
     "/docker.swarmkit.v1.Dispatcher/UpdateTaskStatus",
     "/docker.swarmkit.v1.Dispatcher/UpdateVolumeStatus",
     "/docker.swarmkit.v1.RaftMembership/Join",
+    "/skep.v1.Deployments/ClearDeployments",
+    "/skep.v1.Deployments/WaitDeployment",
     "/skep.v1.Moves/CancelRebalance",
     "/skep.v1.Moves/ListMoves",
     "/skep.v1.Networks/Check",
@@ -103,6 +108,7 @@ const READ_PREFIXES: &[&str] = &[
     "Shortages",
     "Subscribe",
     "Usage",
+    "Wait",
     "Watch",
 ];
 

@@ -8,7 +8,8 @@ use hyper_util::rt::TokioIo;
 use skep_proto::{
     skep::{
         GetStatusRequest, GetStatusResponse, backups_client::BackupsClient,
-        daemon_client::DaemonClient, diagnosis_client::DiagnosisClient, moves_client::MovesClient,
+        daemon_client::DaemonClient, deployments_client::DeploymentsClient,
+        diagnosis_client::DiagnosisClient, moves_client::MovesClient,
         networks_client::NetworksClient, raft_admin_client::RaftAdminClient,
         restore_client::RestoreClient, scheduling_client::SchedulingClient,
     },
@@ -163,6 +164,11 @@ impl Connection {
     /// Why tasks wait, and where tasks would go.
     pub fn scheduling(&self) -> SchedulingClient<Channel> {
         SchedulingClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
+    }
+
+    /// Deployments of stacks.
+    pub fn deployments(&self) -> DeploymentsClient<Channel> {
+        DeploymentsClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
     /// Tasks that move to other nodes.

@@ -105,6 +105,12 @@ pub enum Failure {
     Several(Vec<Failure>),
 }
 
+impl From<skep_deployer::Refused> for Failure {
+    fn from(refused: skep_deployer::Refused) -> Failure {
+        Failure::Invalid(one_line(&refused.0))
+    }
+}
+
 impl Failure {
     /// Nobody answers at `socket`.
     pub fn unreachable(socket: &Path, source: io::Error) -> Failure {

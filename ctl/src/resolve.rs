@@ -49,3 +49,12 @@ pub async fn resolve_node(connection: &Connection, given: &str) -> Result<Node, 
 pub async fn own_node_id(connection: &Connection) -> Result<String, Failure> {
     Ok(machines::own_id(&connection.status().await?).to_owned())
 }
+
+/// The object with this name, if there is one.
+pub async fn named<S: Stored>(connection: &Connection, name: &str) -> Result<Option<S>, Failure> {
+    match resolve::<S>(connection, name).await {
+        Ok(found) => Ok(Some(found)),
+        Err(Failure::NotFound { .. }) => Ok(None),
+        Err(failure) => Err(failure),
+    }
+}

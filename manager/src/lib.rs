@@ -17,6 +17,7 @@ pub mod config;
 pub mod control;
 pub mod control_socket;
 pub mod daemon;
+pub mod deployments;
 pub mod dev;
 pub mod diagnosis;
 pub mod docker_api;

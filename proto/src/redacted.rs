@@ -37,6 +37,8 @@ redacted! {
     swarmkit::IssueNodeCertificateRequest { role, csr, availability; token }
     swarmkit::container_spec::PullOptions { ; registry_auth }
     skep::BackupPart { facts; content }
+    skep::DeploymentRequestPart { ; data }
+    skep::RegistryCredentials { services; registry_auth }
     skep::InitResponse { node_id, cluster_id; worker_join_token, manager_join_token, unlock_key }
     skep::JoinRequest { remote_addrs, advertise_addr, availability, data_path_addr; token }
     skep::UnlockRequest { ; unlock_key }

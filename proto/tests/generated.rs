@@ -31,6 +31,7 @@ const SOURCES: &[&str] = &[
     "raftpb/raftpb.proto",
     "skep/v1/backup.proto",
     "skep/v1/daemon.proto",
+    "skep/v1/deployments.proto",
     "skep/v1/diagnosis.proto",
     "skep/v1/moves.proto",
     "skep/v1/networks.proto",
@@ -38,6 +39,7 @@ const SOURCES: &[&str] = &[
     "skep/v1/raft_stream.proto",
     "skep/v1/scheduling.proto",
     "skep/v1/sessions.proto",
+    "skep/v1/settings.proto",
     "skep/v1/summaries.proto",
 ];
 
@@ -64,6 +66,8 @@ const SECRETS: &[&str] = &[
     ".docker.swarmkit.v1.IssueNodeCertificateRequest",
     ".docker.swarmkit.v1.ContainerSpec.PullOptions",
     ".skep.v1.BackupPart",
+    ".skep.v1.DeploymentRequestPart",
+    ".skep.v1.RegistryCredentials",
     ".skep.v1.InitResponse",
     ".skep.v1.JoinRequest",
     ".skep.v1.UnlockRequest",

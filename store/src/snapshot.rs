@@ -207,6 +207,13 @@ snapshot_tables! {
     Volume volumes 10,
 }
 
+impl Tables {
+    /// Tables with these objects, outside of any store. For clients that run the code of managers on what they have listed.
+    pub fn from_objects(objects: StoreSnapshot) -> Result<Tables, RestoreError> {
+        build(objects, &Tables::default())
+    }
+}
+
 fn build_table<T: Object>(
     objects: Vec<T>,
     old: &Tables,

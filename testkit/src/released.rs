@@ -62,6 +62,11 @@ impl Release {
         self.programs.path().join("skepd")
     }
 
+    /// Its `skep`.
+    pub fn skep_program(&self) -> PathBuf {
+        self.programs.path().join("skep")
+    }
+
     /// The output of its `skep` for a daemon of any version.
     pub fn skep(&self, daemon: &Skepd, arguments: &[&str]) -> String {
         self.skep_with_input(daemon, arguments, "")
@@ -69,7 +74,7 @@ impl Release {
 
     /// Like [`skep`](Self::skep), with standard input.
     pub fn skep_with_input(&self, daemon: &Skepd, arguments: &[&str], input: &str) -> String {
-        let mut command = Command::new(self.programs.path().join("skep"));
+        let mut command = Command::new(self.skep_program());
         command.args(arguments).env("SKEP_SOCKET", daemon.control());
         let mut child = command
             .stdin(Stdio::piped())
@@ -93,9 +98,14 @@ impl Release {
         run(Command::new("tar").arg("-C").arg(state).arg("-xJf").arg(archive));
     }
 
+    /// The path of a file that was recorded with one of its state folders.
+    pub fn file(&self, kind: &str, name: &str) -> PathBuf {
+        self.folder.join(kind).join(name)
+    }
+
     /// A file that was recorded with one of its state folders.
     pub fn recorded(&self, kind: &str, name: &str) -> String {
-        let path = self.folder.join(kind).join(name);
+        let path = self.file(kind, name);
         fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
     }
 }

@@ -2,16 +2,17 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use skep_deployer::{
+    payload::Payload,
+    references::{Directory, by_name, names_used},
+};
 use skep_proto::swarmkit::{NetworkSpec, ServiceSpec, StoreSnapshot};
 
 use super::selector::{Kind, Selector};
 use crate::{
     errors::{Failure, one_line},
     objects::Stored,
-    stack::{
-        payload::Payload,
-        references::{Directory, by_name, names_used},
-    },
+    stack::ids,
 };
 
 /// The objects of a backup.
@@ -87,11 +88,6 @@ impl Saved {
         let found = find(&self.objects.services, name)?;
         Ok(by_name(found.spec.as_ref().unwrap_or(&ServiceSpec::default()), &self.directory))
     }
-}
-
-/// The IDs of objects by name.
-pub fn ids<S: Stored>(objects: &[S]) -> HashMap<String, String> {
-    objects.iter().map(|object| (object.name().to_owned(), object.id().to_owned())).collect()
 }
 
 fn find<'a, S: Stored>(objects: &'a [S], name: &str) -> Result<&'a S, Failure> {

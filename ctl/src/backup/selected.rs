@@ -2,26 +2,25 @@
 //!
 //! IDs differ between the backup and the swarm, so services are compared and restored by the names of what they use.
 
+use skep_deployer::{
+    payload::{self, Payload},
+    references::{Directory, by_id, without_missing},
+};
 use skep_proto::swarmkit::{
-    CreateNetworkRequest, CreateServiceRequest, Network, NetworkSpec, Service, ServiceSpec,
-    StoreSnapshot,
+    CreateNetworkRequest, CreateServiceRequest, NetworkSpec, Service, ServiceSpec, StoreSnapshot,
 };
 
 use super::{
-    saved::{Saved, ids},
+    saved::Saved,
     selector::{Kind, Selector},
 };
 use crate::{
-    connect::Connection,
     errors::{Failure, one_line},
-    objects::{Selection, Stored},
+    objects::Selection,
+    resolve::named,
     service::{change, dry_run},
     session::Session,
-    stack::{
-        payload::{self, Payload, StoredPayload},
-        persist::named,
-        references::{Directory, by_id, without_missing},
-    },
+    stack::{directory, payloads},
 };
 
 /// What is to be restored, and how.
@@ -68,20 +67,6 @@ pub async fn restore(
     Ok(())
 }
 
-/// The IDs of what the swarm has.
-async fn directory(connection: &Connection) -> Result<Directory, Failure> {
-    let networks = Network::list(connection, Selection::default()).await;
-    let of = async |kind| -> Result<_, Failure> {
-        let stored = StoredPayload::list(connection, kind, Selection::default()).await?;
-        Ok(stored.into_iter().map(|stored| (stored.payload.name, stored.id)).collect())
-    };
-    Ok(Directory {
-        networks: ids(&networks.map_err(Failure::call("list networks"))?),
-        secrets: of(payload::Kind::Secret).await?,
-        configs: of(payload::Kind::Config).await?,
-    })
-}
-
 async fn restore_network(
     session: &Session,
     spec: NetworkSpec,
@@ -123,26 +108,27 @@ async fn restore_payload(
             ids.insert(name, String::new());
             return Ok("would be created");
         }
-        ids.insert(name, payload.create(connection).await?.id);
+        let failed = Failure::call(format!("create {} {name}", kind.noun()));
+        ids.insert(name, payloads::create(connection, &payload).await.map_err(failed)?);
         return Ok("created");
     }
     if dry_run {
         return Ok("exists; its labels would be updated, its data cannot change");
     }
     let selection = Selection { names: vec![name.clone()], ..Selection::default() };
-    let stored = StoredPayload::list(connection, kind, selection).await?;
+    let stored = payloads::list(connection, kind, selection).await?;
     let stored = stored.into_iter().find(|stored| stored.payload.name == name);
     let noun = kind.noun();
     let stored = stored.ok_or_else(|| Failure::NotFound { noun, name: name.clone() })?;
-    match stored.update(connection, payload.labels, payload.data).await {
+    match payloads::update(connection, &stored, payload.labels, payload.data).await {
         Ok(_) => Ok("exists; labels updated"),
-        Err(failure) if failure.code() == Some(tonic::Code::InvalidArgument) => {
+        Err(status) if status.code() == tonic::Code::InvalidArgument => {
             Err(Failure::Invalid(format!(
                 "{noun} {} exists with other data, which cannot be replaced; remove it first with 'skep {noun} rm'",
                 one_line(&name)
             )))
         }
-        Err(failure) => Err(failure),
+        Err(status) => Err(Failure::call(format!("update {noun} {name}"))(status)),
     }
 }
 

@@ -37,22 +37,6 @@ pub async fn change(
     Err(contended(given))
 }
 
-/// Gives a service this spec, also when it has it already: a job runs again then, and a paused update goes on.
-pub async fn replace(
-    connection: &Connection,
-    given: &str,
-    spec: &ServiceSpec,
-) -> Result<Service, Failure> {
-    for _ in 0..UPDATE_ATTEMPTS_MAX {
-        let service: Service = resolve(connection, given).await?;
-        let sent = send(connection, given, &service, spec.clone(), Rollback::None).await?;
-        if let Some(changed) = sent {
-            return Ok(changed);
-        }
-    }
-    Err(contended(given))
-}
-
 /// Goes back to the service's previous spec.
 pub async fn roll_back(connection: &Connection, given: &str) -> Result<Service, Failure> {
     for _ in 0..UPDATE_ATTEMPTS_MAX {

@@ -1,8 +1,10 @@
 //! `skep stack history`.
 
 use serde_json::{Value, json};
+use skep_deployer::history::{self, state_word};
+use skep_proto::skep::Deployment;
 
-use super::{apply::remove_unused, deployment::Deployment, live::Live};
+use super::{deployments, fallback};
 use crate::{
     errors::Failure,
     name_arg::NameArg,
@@ -23,7 +25,7 @@ const COLUMNS: &[Column] = &[
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  skep stack history --format id,status,origin shop")]
 pub struct History {
-    /// Forget all deployments, and remove secrets and configs that only they use
+    /// Remove finished deployments, and the secrets and configs that only they use
     #[arg(long)]
     clear: bool,
     #[command(flatten)]
@@ -36,15 +38,12 @@ pub struct History {
 impl History {
     /// Prints a row for each deployment, the newest first.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let mut live = Live::read_stack(&session.connection, &self.stack).await?;
         if self.clear {
-            for deployment in std::mem::take(&mut live.deployments) {
-                deployment.remove(&session.connection).await?;
-            }
-            remove_unused(&session.connection, &live, &self.stack, |_| true).await;
-            return Ok(());
+            return deployments::clear(&session.connection, &self.stack).await;
         }
-        let rows: Vec<Value> = live.deployments.iter().map(row).collect();
+        let tables = fallback::read::history(&session.connection, &self.stack).await?;
+        let records = history::History::read(&tables, &self.stack)?.records;
+        let rows: Vec<Value> = records.iter().map(|record| row(&record.deployment)).collect();
         session.output.list(COLUMNS, &rows, &self.options)
     }
 }
@@ -53,8 +52,9 @@ fn row(deployment: &Deployment) -> Value {
     json!({
         "ID": deployment.number,
         "CreatedAt": time::ago_or_nothing(deployment.created_at.as_ref()),
-        "Status": deployment.state.word(),
-        "Services": deployment.content.services.len(),
+        "Status": state_word(deployment.state()),
+        "Services": deployment.services,
         "Origin": deployment.origin,
+        "Error": deployment.error,
     })
 }

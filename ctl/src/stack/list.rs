@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use skep_deployer::names::STACK_LABEL;
 use skep_proto::swarmkit::{Service, list_tasks_request::Filters};
 
-use super::{
-    live::{of_stack, services},
-    names::STACK_LABEL,
-};
 use crate::{
+    connect::Connection,
     errors::Failure,
     name_arg::NameArg,
     objects::{Selection, Stored as _},
@@ -98,6 +96,23 @@ pub fn services_by_stack(services: &[Service]) -> BTreeMap<&str, usize> {
         }
     }
     stacks
+}
+
+/// Selects the objects of a stack.
+pub fn of_stack(stack: &str) -> Selection {
+    Selection {
+        labels: [(STACK_LABEL.to_owned(), stack.to_owned())].into(),
+        ..Selection::default()
+    }
+}
+
+/// The services of a stack, ordered by name.
+pub async fn services(connection: &Connection, stack: &str) -> Result<Vec<Service>, Failure> {
+    let services = Service::list(connection, of_stack(stack)).await;
+    let mut services =
+        services.map_err(Failure::call(format!("list the services of stack {stack}")))?;
+    services.sort_by(|a, b| a.name().cmp(b.name()));
+    Ok(services)
 }
 
 async fn stack_services(session: &Session, stack: &str) -> Result<Vec<Service>, Failure> {

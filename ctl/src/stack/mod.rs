@@ -1,32 +1,28 @@
 //! `skep stack`: services of Compose files that are deployed, changed and removed together.
 //!
-//! The crate `skep-stack` reads the files. `live` reads what the swarm has, `versions` gives secrets and configs with new content
-//! new names, `plan` compares, `apply` carries a plan out with `rollout`, and `deployment` remembers it, so that `history` can go
-//! back. A stack is known by a label of its objects, which Docker's clients use too.
+//! The crate `skep-stack` reads the files, and `deployments` submits them to the leader, which rolls them out. `follow` shows the
+//! progress. Under a leader that does not run deployments, `fallback` runs them in this process. A stack is known by a label of
+//! its objects, which Docker's clients use too.
 
-mod apply;
 mod config;
-mod content;
 mod deploy;
-mod deployment;
+mod deployments;
+mod directory;
+mod fallback;
 mod files;
-mod fingerprint;
+mod follow;
 mod history;
+mod images;
 mod list;
-mod live;
-mod names;
-pub mod payload;
-pub mod persist;
-mod plan;
-pub mod references;
+pub mod payloads;
 mod remove;
 mod rollback;
-mod rollout;
 mod show;
-mod versions;
+mod status;
 
 use clap::Subcommand;
 
+pub use directory::{directory, ids};
 pub use list::services_by_stack;
 
 use crate::{errors::Failure, session::Session};
@@ -34,6 +30,7 @@ use crate::{errors::Failure, session::Session};
 /// The commands of `skep stack`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    Cancel(status::Cancel),
     Config(config::Config),
     #[command(alias = "up")]
     Deploy(deploy::Deploy),
@@ -46,11 +43,13 @@ pub enum Command {
     Rm(remove::Remove),
     Rollback(rollback::Rollback),
     Services(list::Services),
+    Status(status::Status),
 }
 
 /// Runs a command of `skep stack`.
 pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
     match command {
+        Command::Cancel(cancel) => cancel.run(session).await,
         Command::Config(config) => config.run(),
         Command::Deploy(deploy) => deploy.run(session).await,
         Command::Diff(diff) => diff.run(session).await,
@@ -60,5 +59,6 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Rm(remove) => remove.run(session).await,
         Command::Rollback(rollback) => rollback.run(session).await,
         Command::Services(services) => services.run(session).await,
+        Command::Status(status) => status.run(session).await,
     }
 }

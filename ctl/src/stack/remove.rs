@@ -2,11 +2,16 @@
 
 use std::time::Duration;
 
+use skep_deployer::{history::is_copy, payload::Kind};
 use skep_proto::swarmkit::{Network, Node, Service, Task, list_tasks_request::Filters};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
-use super::live::{Live, of_stack};
+use super::{
+    deployments,
+    list::{of_stack, services},
+    payloads,
+};
 use crate::{
     connect::Connection,
     duration::duration,
@@ -20,12 +25,12 @@ use crate::{
 };
 
 /// Pause before the managers are asked again whether something is still used.
-const AGAIN: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long secrets, configs and networks may be used after their services were removed: the managers tell the tasks to stop in
 /// a moment.
-const RELEASE_TIME: Duration = Duration::from_secs(10);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Remove stacks: services, networks, secrets, configs and remembered deployments
+/// Remove stacks: services, networks, secrets, configs and history
 #[derive(Debug, clap::Args)]
 pub struct Remove {
     /// Exit without waiting until all tasks have stopped
@@ -53,30 +58,35 @@ impl Remove {
 
     async fn remove(&self, session: &mut Session, stack: &str) -> Result<(), Failure> {
         let Session { connection, output } = session;
-        let live = Live::read_stack(connection, stack).await?;
+        let cancelled = deployments::cancel(connection, stack).await?;
+        let services = services(connection, stack).await?;
+        let mut payloads = payloads::list(connection, Kind::Secret, of_stack(stack)).await?;
+        payloads.extend(payloads::list(connection, Kind::Config, of_stack(stack)).await?);
         let networks = Network::list(connection, of_stack(stack)).await;
         let networks = networks.map_err(Failure::call("list networks"))?;
-        let parts = live.deployments.iter().flat_map(|deployment| deployment.parts());
-        let payloads: Vec<_> = live.payloads.iter().chain(&live.broken).chain(parts).collect();
-        if live.services.is_empty() && payloads.is_empty() && networks.is_empty() {
+        if services.is_empty() && payloads.is_empty() && networks.is_empty() && cancelled.is_empty()
+        {
             return Err(Failure::NotFound { noun: "stack", name: stack.to_owned() });
         }
-        for service in &live.services {
+        for service in &services {
             output.line(format!("Removing service {}", one_line(service.name())))?;
             let removed = Service::remove(connection, &service.id, false).await;
             ignore_missing(removed)
                 .map_err(Failure::call(format!("remove service {}", service.name())))?;
         }
-        let ids: Vec<String> = live.services.iter().map(|service| service.id.clone()).collect();
+        let ids: Vec<String> = services.iter().map(|service| service.id.clone()).collect();
         if self.detach != Some(true) && !ids.is_empty() {
             self.wait_for_tasks(connection, stack, ids).await?;
         }
-        let deadline = Instant::now() + RELEASE_TIME;
-        for stored in payloads {
+        let deadline = Instant::now() + RELEASE_TIMEOUT;
+        // The history goes last.
+        payloads.sort_by_key(|stored| is_copy(&stored.payload));
+        for stored in &payloads {
             let noun = stored.payload.kind.noun();
             let name = one_line(&stored.payload.name);
             output.line(format!("Removing {noun} {name}"))?;
-            let removed = when_released(deadline, async || stored.remove(connection).await).await;
+            let removed =
+                when_released(deadline, async || payloads::remove(connection, stored).await).await;
             removed.map_err(Failure::call(format!("remove {noun} {name}")))?;
         }
         for network in &networks {
@@ -86,7 +96,7 @@ impl Remove {
             let removed = when_released(deadline, remove).await;
             removed.map_err(Failure::call(format!("remove network {name}")))?;
         }
-        Ok(())
+        deployments::clear(connection, stack).await
     }
 
     async fn wait_for_tasks(
@@ -120,7 +130,7 @@ impl Remove {
                     hint: format!("run 'skep stack rm {stack}' again to remove the rest"),
                 });
             }
-            sleep(AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -136,7 +146,9 @@ async fn when_released(
             matches!(status.code(), Code::InvalidArgument | Code::FailedPrecondition)
         };
         match removed {
-            Err(status) if is_used(&status) && Instant::now() < deadline => sleep(AGAIN).await,
+            Err(status) if is_used(&status) && Instant::now() < deadline => {
+                sleep(POLL_INTERVAL).await
+            }
             removed => return removed,
         }
     }

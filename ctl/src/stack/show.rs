@@ -1,17 +1,22 @@
 //! `--dry-run` of a stack: what would change, field by field.
 
-use serde_json::{Value, json};
-use skep_proto::swarmkit::NetworkSpec;
-use skep_shapes as shapes;
+use std::collections::HashMap;
 
-use super::{
-    live::Live,
-    names::labels_of_file,
-    payload::{Kind, Payload},
-    plan::{Plan, PlannedService},
-    references::{by_id, without_missing},
-    versions::{Action, Version},
+use serde_json::{Value, json};
+use skep_deployer::{
+    payload::Kind,
+    references::{Directory, by_id, without_missing},
 };
+use skep_proto::{
+    skep::{
+        ChangeAction, DeploymentPlan, DeploymentRequest, NetworkChange, PayloadChange,
+        PayloadSummary, ServiceChange,
+    },
+    swarmkit::{NetworkSpec, Service},
+};
+use tonic::Code;
+
+use super::{deployments, directory, list::services};
 use crate::{
     errors::{Failure, one_line},
     objects::Stored as _,
@@ -20,61 +25,75 @@ use crate::{
         plan,
     },
     session::Session,
+    shapes,
 };
 
-/// Prints what `plan` changes, and where tasks would go.
-pub async fn show(session: &mut Session, live: &Live, plan: &Plan) -> Result<(), Failure> {
-    warn(plan);
-    if plan.is_empty() {
+/// The most services whose tasks are predicted. Each prediction reads the whole swarm.
+const PREDICTED_MAX: usize = 100;
+
+/// Prints what a request would change, and where tasks would go. Fails with [`Failure::Changes`] if there are changes.
+pub async fn dry_run(session: &mut Session, request: &DeploymentRequest) -> Result<(), Failure> {
+    let plan = deployments::plan(&session.connection, request).await?;
+    warn(&plan);
+    if plan.waits_for != 0 {
+        eprintln!(
+            "Warning: deployment {} has not ended yet, so the changes may differ",
+            plan.waits_for
+        );
+    }
+    let networks: Vec<_> =
+        plan.networks.iter().filter(|change| change.action() != ChangeAction::Keep).collect();
+    let mut changed: Vec<_> =
+        plan.services.iter().filter(|change| change.action() != ChangeAction::Keep).collect();
+    if networks.is_empty() && plan.payloads.is_empty() && changed.is_empty() {
         return session.output.line("No changes.");
     }
-    let nothing = json!({});
-    for network in &plan.networks {
-        let name = network.annotations.as_ref().map_or("", |a| &a.name);
-        block(session, '+', "network", name, &differences(&nothing, &network_fields(network)))?;
+    for change in networks {
+        let found = change.new.as_ref().map(|new| differences(&json!({}), &network_fields(new)));
+        block(
+            session,
+            change.action(),
+            "network",
+            network_name(change),
+            &found.unwrap_or_default(),
+        )?;
     }
-    for version in &plan.versions {
-        let noun = version.payload.kind.noun();
-        let fields = payload_fields(&version.payload);
-        let name = described(version);
-        match &version.action {
-            Action::Keep => {}
-            Action::Relabel(old) => {
-                let found = differences(&payload_fields(&old.payload), &fields);
-                block(session, '~', noun, &name, &found)?;
-            }
-            Action::Create { replaced: None } => {
-                block(session, '+', noun, &name, &differences(&nothing, &fields))?;
-            }
-            Action::Create { replaced: Some(old) } => {
-                let found = differences(&payload_fields(&old.payload), &fields);
-                block(session, '~', noun, &name, &found)?;
-            }
-        }
-    }
-    for service in &plan.removed {
-        block(session, '-', "service", service.name(), &[])?;
-    }
+    plan.payloads.iter().try_for_each(|change| show_payload(session, change))?;
+    changed.sort_by_key(|change| change.action() != ChangeAction::Remove);
+    let directory = directory(&session.connection).await?;
+    let live = services(&session.connection, &request.stack).await?;
+    let live: HashMap<&str, &Service> =
+        live.iter().map(|service| (service.name(), service)).collect();
     let mut has_placement = true;
-    for service in plan.services.iter().filter(|service| service.is_sent) {
-        show_fields(session, service)?;
+    for (index, change) in changed.into_iter().enumerate() {
+        if index == PREDICTED_MAX && has_placement {
+            eprintln!(
+                "Tasks are predicted only for the first {PREDICTED_MAX} services that change."
+            );
+            has_placement = false;
+        }
+        show_service(session, change)?;
         if has_placement {
-            has_placement = show_tasks(session, live, service).await?;
+            has_placement =
+                show_tasks(session, &directory, live.get(change.name.as_str()).copied(), change)
+                    .await?;
         }
     }
-    Ok(())
+    Err(Failure::Changes)
 }
 
 /// Says what the deployment cannot change, or does not.
-pub fn warn(plan: &Plan) {
-    for (is, wanted) in &plan.fixed_networks {
-        let name = is.annotations.as_ref().map_or("", |a| &a.name);
-        let found = differences(&network_fields(is), &network_fields(wanted));
-        let found: Vec<String> = found.iter().map(Difference::line).collect();
+pub fn warn(plan: &DeploymentPlan) {
+    for change in &plan.networks {
+        let (Some(old), Some(new)) = (&change.old, &change.new) else { continue };
+        let found: Vec<String> = differences(&network_fields(old), &network_fields(new))
+            .iter()
+            .map(Difference::line)
+            .collect();
         if !found.is_empty() {
             eprintln!(
                 "Warning: networks cannot be changed; network {} stays as it is, without: {}",
-                one_line(name),
+                one_line(network_name(change)),
                 found.join("; ")
             );
         }
@@ -85,48 +104,82 @@ pub fn warn(plan: &Plan) {
             one_line(&plan.left.join(", "))
         );
     }
+    plan.warnings.iter().for_each(|warning| eprintln!("Warning: {}", one_line(warning)));
 }
 
-fn show_fields(session: &mut Session, service: &PlannedService) -> Result<(), Failure> {
-    let old = service.live_spec.as_ref().map_or_else(|| json!({}), shapes::inspect::service_spec);
-    let new = shapes::inspect::service_spec(&service.spec);
-    let sign = if service.live.is_some() { '~' } else { '+' };
-    block(session, sign, "service", &service.name, &differences(&old, &new))
+/// The name of the network.
+pub fn network_name(change: &NetworkChange) -> &str {
+    let spec = change.new.as_ref().or(change.old.as_ref());
+    spec.and_then(|spec| spec.annotations.as_ref()).map_or("", |annotations| &annotations.name)
 }
 
-/// Prints where the tasks of a service would go. Says whether the daemon can tell.
+/// "secret" or "config".
+pub fn noun(change: &PayloadChange) -> &'static str {
+    if change.is_secret { Kind::Secret.noun() } else { Kind::Config.noun() }
+}
+
+fn show_payload(session: &mut Session, change: &PayloadChange) -> Result<(), Failure> {
+    let Some(new) = &change.new else {
+        let name = change.old.as_ref().map_or("", |old| &old.name);
+        return block(session, ChangeAction::Remove, noun(change), name, &[]);
+    };
+    let fields = |payload: &PayloadSummary| payload_fields(payload, change.is_secret);
+    let found = differences(&change.old.as_ref().map_or_else(|| json!({}), fields), &fields(new));
+    let name = match new.name == change.file_name || change.action() == ChangeAction::Update {
+        true => new.name.clone(),
+        false => format!("{}: new content, as {}", change.file_name, new.name),
+    };
+    block(session, change.action(), noun(change), &name, &found)
+}
+
+fn show_service(session: &mut Session, change: &ServiceChange) -> Result<(), Failure> {
+    let fields = |spec: Option<_>| spec.map_or_else(|| json!({}), shapes::inspect::service_spec);
+    let found = differences(&fields(change.old.as_ref()), &fields(change.new.as_ref()));
+    let name = match change.action() {
+        ChangeAction::Replace => format!("{}: removed and created again", change.name),
+        ChangeAction::Update if change.old == change.new => {
+            format!("{}: another attempt, or new credentials", change.name)
+        }
+        _ => change.name.clone(),
+    };
+    block(session, change.action(), "service", &name, &found)
+}
+
+/// Prints where the tasks of a service would go. Returns whether the daemon can tell.
 async fn show_tasks(
     session: &mut Session,
-    live: &Live,
-    service: &PlannedService,
+    directory: &Directory,
+    live: Option<&Service>,
+    change: &ServiceChange,
 ) -> Result<bool, Failure> {
-    let directory = live.directory();
-    let spec = by_id(&without_missing(&service.spec, &directory), &directory)?;
-    let can_tell = plan::show(session, service.live.as_ref(), &spec).await?;
-    if can_tell {
-        session.output.line("")?;
+    let Some(spec) = change.new.as_ref().filter(|_| change.action() != ChangeAction::Replace)
+    else {
+        return Ok(true);
+    };
+    let spec = by_id(&without_missing(spec, directory), directory)?;
+    match plan::show(session, live, &spec).await {
+        Ok(true) => session.output.line("").map(|()| true),
+        Ok(false) => Ok(false),
+        // The plan is valid as a whole; alone, this service may need a port that another one still has.
+        Err(failure) if failure.code() == Some(Code::InvalidArgument) => Ok(true),
+        Err(failure) => Err(failure),
     }
-    Ok(can_tell)
 }
 
 fn block(
     session: &mut Session,
-    sign: char,
+    action: ChangeAction,
     noun: &str,
     name: &str,
     found: &[Difference],
 ) -> Result<(), Failure> {
+    let sign = match action {
+        ChangeAction::Create => '+',
+        ChangeAction::Remove => '-',
+        _ => '~',
+    };
     session.output.line(format!("{sign} {noun} {}", one_line(name)))?;
     found.iter().try_for_each(|found| session.output.line(format!("    {}", found.line())))
-}
-
-/// Its name in the file, and the one that it gets.
-fn described(version: &Version) -> String {
-    let Version { file_name, payload, .. } = version;
-    match payload.name == *file_name {
-        true => file_name.clone(),
-        false => format!("{file_name}: new content, as {}", payload.name),
-    }
 }
 
 fn network_fields(spec: &NetworkSpec) -> Value {
@@ -134,16 +187,15 @@ fn network_fields(spec: &NetworkSpec) -> Value {
     serde_json::to_value(shapes::NetworkSpec::from(spec)).unwrap_or_default()
 }
 
-/// What a person may see of a secret or config: never the data of a secret. Text is compared line by line.
-fn payload_fields(payload: &Payload) -> Value {
-    let mut fields = json!({ "Labels": labels_of_file(&payload.labels) });
-    if let Some(driver) = &payload.driver {
-        fields["Driver"] = json!(driver.name);
+/// The fields of a secret or config. Text is compared line by line.
+fn payload_fields(payload: &PayloadSummary, is_secret: bool) -> Value {
+    let mut fields = json!({ "Labels": payload.labels });
+    for (field, name) in [("Driver", &payload.driver), ("Templating", &payload.templating)] {
+        if !name.is_empty() {
+            fields[field] = json!(name);
+        }
     }
-    if let Some(templating) = &payload.templating {
-        fields["Templating"] = json!(templating.name);
-    }
-    if payload.kind == Kind::Config {
+    if !is_secret {
         fields["Data"] = match std::str::from_utf8(&payload.data) {
             Ok(text) => text.lines().collect(),
             Err(_) => json!(format!("{} bytes of binary data", payload.data.len())),

@@ -11,7 +11,7 @@ use skep_proto::swarmkit::list_tasks_request::Filters;
 
 pub use list::{Listing, print, without_digest};
 pub use names::{Names, name};
-pub use query::{FILTER_VALUES_MAX, list, list_raw, resolve};
+pub use query::{list, list_raw, resolve};
 
 use crate::{
     errors::Failure, name_arg::NameArg, output::InspectOptions, session::Session, shapes, stored,

@@ -6,7 +6,7 @@ use tonic::{Code, Status};
 use crate::{connect::Connection, errors::Failure};
 
 /// Managers take no more values of one filter in a request.
-pub const FILTER_VALUES_MAX: usize = 1000;
+const FILTER_VALUES_MAX: usize = 1000;
 
 /// The tasks that `filters` name.
 pub async fn list(connection: &Connection, filters: Filters) -> Result<Vec<Task>, Failure> {

@@ -197,3 +197,34 @@ fn lookups_use_the_proxy_in_the_environment() {
     assert!(output.status.success(), "{output:?}");
     assert_eq!(request.join().unwrap(), "CONNECT registry.test:443 HTTP/1.1");
 }
+
+#[test]
+fn a_stack_deploys_a_tag_that_was_pushed_again_and_nothing_else() {
+    let Some(mut setup) = Setup::start() else { return };
+    // Without tasks, a deployment ends as soon as its specs are stored.
+    let service = "{image: $APP, deploy: {replicas: 0, update_config: {monitor: 1ms}}}";
+    setup.daemon.write("compose.yaml", &format!("services: {{a: {service}, b: {service}}}"));
+    let deploy = "skep stack deploy -q -c compose.yaml shop";
+    let first = at(":latest", &setup.registry.push_image("latest", DOCKER_IMAGE, "amd64", 1));
+    if !skipped(missing_programs("comparisons with Docker's CLI", &["docker"])) {
+        setup.run("docker -H unix://$PWD/docker.sock stack deploy --with-registry-auth -c compose.yaml shop");
+        assert_eq!(setup.succeed(deploy), "");
+    }
+    setup.succeed(deploy);
+    assert_eq!(setup.pinned("shop_a"), (first.clone(), linux("amd64")));
+
+    let second = at(":latest", &setup.registry.push_image("latest", DOCKER_IMAGE, "amd64", 2));
+    for when in ["never", "changed"] {
+        assert_eq!(setup.succeed(&format!("{deploy} --resolve-image {when}")), "");
+    }
+    assert_eq!(setup.succeed(deploy), "Updating service shop_a\nUpdating service shop_b\n");
+    assert_eq!(setup.pinned("shop_b").0, second);
+    setup.succeed(&format!("skep service update -d --image $APP{first} shop_a"));
+    assert_eq!(setup.succeed(deploy), "Updating service shop_a\n");
+
+    setup.registry.stop();
+    assert!(!setup.warn(deploy).contains("Updating"));
+    assert_eq!(setup.pinned("shop_a"), (second, linux("amd64")));
+    setup.succeed("skep stack rollback -q --to 1 shop");
+    assert_eq!(setup.pinned("shop_a").0, first);
+}

@@ -169,6 +169,11 @@ fn answer(request: Request<Body>, world: Shared) -> BoxFuture<'static, Response<
         "Rebalance" => world::rebalance,
         "Explain" => world::explain,
         "Plan" => world::plan,
+        "CreateExtension" => world::create_extension,
+        "CreateResource" => world::create_resource,
+        "ListResources" => world::list_resources,
+        "UpdateResource" => world::update_resource,
+        "RemoveResource" => world::remove_resource,
     }
 }
 

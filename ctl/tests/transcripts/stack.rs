@@ -1,4 +1,4 @@
-//! Transcripts of `skep stack`.
+//! Transcripts of `skep stack`. The fake daemon does not run deployments, so the command does.
 
 use skep_proto::swarmkit::{UpdateStatus, update_status::UpdateState};
 
@@ -143,10 +143,8 @@ fn a_failure_names_the_service_and_the_way_back() {
 Creating network shop_default
 Creating secret shop_key
 Creating config shop_motd
-Creating service shop_db
-! Warning: stack shop is deployed in part; deploy again to go on; 'skep stack rm shop' removes it
-! Error: cannot create service shop_db: no such port
-exit 1
+! Error: stack shop did not converge: cannot create service shop_db: no such port; 'skep stack rm shop' removes it
+exit 3
 "
     );
     let (daemon, file) = self::daemon();
@@ -175,9 +173,14 @@ exit 3
 fn services_that_left_the_file_stay_until_they_are_pruned() {
     let (daemon, file) = daemon();
     deploy(&daemon, &file, &[]);
-    daemon.file("compose.yaml", "services: {db: {image: 'postgres:17'}}");
-    let said = deploy(&daemon, &file, &["--detach"]);
+    daemon.file(
+        "compose.yaml",
+        "services: {db: {image: 'postgres:17', deploy: {update_config: {monitor: 1ms}}}}",
+    );
+    let said = deploy(&daemon, &file, &[]);
     assert!(said.contains("still running: shop_web; remove them with --prune"), "{said}");
+    let said = deploy(&daemon, &file, &["--prune", "--profile", "typo"]);
+    assert!(said.contains("--prune with the unknown profile typo"), "{said}");
     let said = deploy(&daemon, &file, &["--prune", "--detach"]);
     assert_eq!(said, "Removing service shop_web\n");
     assert_eq!(daemon.skep(&["stack", "ls", "--format", "{{.Services}}"]), "1\n");

@@ -209,7 +209,10 @@ async fn update(
     };
     refuse_name(&asked)?;
     let found = cluster(&mut swarm).await?;
-    let spec = asked.replacing(found.spec.clone().unwrap_or_default())?;
+    let stored = found.spec.clone().unwrap_or_default();
+    let mut spec = asked.replacing(stored.clone())?;
+    // Docker's clients replace all labels, and know nothing of Skep's.
+    skep_resources::settings::keep_labels(&stored, &mut spec);
     save(&mut swarm, found, version, spec, rotation).await
 }
 

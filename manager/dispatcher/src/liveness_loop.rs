@@ -2,12 +2,11 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use skep_objects::cluster;
 use skep_proto::{
     ids::{NodeId, TaskId},
-    lost_nodes::LostNodeLimits,
     swarmkit::Task,
 };
+use skep_resources::settings;
 use skep_store::{By, StoreError};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
@@ -58,7 +57,7 @@ pub(super) async fn sweep(leadership: &Leadership) {
             Ok(Ok(())) => {}
             _ => continue,
         }
-        let limits = LostNodeLimits::of(cluster::get(&leadership.store.view()).map(|c| &**c));
+        let limits = settings::lost_node_limits(&settings::current(&leadership.store.view()));
         let expired = leadership.liveness.lock().sweep(leadership.listened(), &limits);
         let mut held = expired.iter().filter_map(|expired| match expired {
             Expired::Held { hold, .. } => Some(hold),

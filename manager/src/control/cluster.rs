@@ -6,6 +6,7 @@ use skep_proto::swarmkit::{
     Cluster, EncryptionKey, GetClusterRequest, GetClusterResponse, JoinTokens, KeyRotation,
     ListClustersRequest, ListClustersResponse, UpdateClusterRequest, UpdateClusterResponse,
 };
+use skep_resources::settings;
 use skep_store::StoreError;
 
 use crate::leader::raft_timing::ticks_fast;
@@ -77,12 +78,16 @@ pub(super) async fn update(
     let cluster = control
         .write(|tx| {
             let mut cluster: Cluster = at_version(tx, &request.cluster_id, version)?;
-            cluster.spec = Some(spec.clone());
+            let mut spec = spec.clone();
+            settings::keep_replaced_labels(&cluster.spec.take().unwrap_or_default(), &mut spec);
+            cluster.spec = Some(spec);
             cluster.root_ca = Some(root_ca);
             purge_blacklist(&mut cluster, tx.now());
             rotate_join_tokens(&mut cluster, &rotation);
             lock_or_unlock(&mut cluster, rotation.manager_unlock_key);
-            Ok(tx.update(cluster)?)
+            let cluster = tx.update(cluster)?;
+            settings::store_labelled(tx)?;
+            Ok(cluster)
         })
         .await?;
     Ok(UpdateClusterResponse { cluster: Some(redact::cluster(&cluster)) })

@@ -9,7 +9,9 @@ use skep_proto::{
 };
 use skep_store::{By, Object};
 
-use super::{ControlService, errors::ControlError, id_of, validate, wanted};
+use super::{
+    ControlService, errors::ControlError, id_of, resource::refuse_reserved, validate, wanted,
+};
 
 /// As many resources are named in a text; more would not help who reads it.
 const RESOURCES_NAMED_MAX: usize = 5;
@@ -30,6 +32,7 @@ pub(super) async fn create(
     request: CreateExtensionRequest,
 ) -> Result<CreateExtensionResponse, ControlError> {
     validate::extension(&request.annotations, &request.description)?;
+    refuse_reserved(request.annotations.as_ref().map_or("", |annotations| &annotations.name))?;
     let extension = Extension {
         id: control.new_id(),
         annotations: request.annotations,
@@ -51,6 +54,7 @@ pub(super) async fn remove(
             let extension = wanted::<Extension>(tx, &request.extension_id)?;
             let id: ExtensionId = id_of(&**extension)?;
             let name = extension.name().unwrap_or_default();
+            refuse_reserved(&name)?;
             let mut resources: Vec<_> = tx
                 .find::<Resource>(By::Kind(name.to_string()))
                 .map(|resource| resource.name().unwrap_or_default())

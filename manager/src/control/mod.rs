@@ -12,14 +12,14 @@ mod cluster;
 pub mod errors;
 mod extension;
 mod filters;
-mod network;
+pub(crate) mod network;
 mod network_status;
 mod node;
 pub(crate) mod payload;
 pub(crate) mod redact;
 mod resource;
 mod rpc;
-mod service;
+pub(crate) mod service;
 mod task;
 #[cfg(test)]
 mod tests;

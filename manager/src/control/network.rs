@@ -10,7 +10,7 @@ use skep_proto::{
     ids::NetworkId,
     swarmkit::{
         CreateNetworkRequest, CreateNetworkResponse, GetNetworkRequest, GetNetworkResponse,
-        ListNetworksRequest, ListNetworksResponse, Network, RemoveNetworkRequest,
+        ListNetworksRequest, ListNetworksResponse, Network, NetworkSpec, RemoveNetworkRequest,
         RemoveNetworkResponse, Service,
     },
 };
@@ -77,26 +77,35 @@ pub(super) async fn create(
     control: &ControlService,
     request: CreateNetworkRequest,
 ) -> Result<CreateNetworkResponse, ControlError> {
-    let spec = validate::network_spec(&request.spec)?;
-    let mut network =
-        Network { id: control.new_id(), spec: Some(spec.clone()), ..Default::default() };
-    let annotations = network.spec.as_mut().and_then(|spec| spec.annotations.as_mut());
-    if annotations.is_some_and(|a| a.labels.remove(LOCAL_PLUGIN_LABEL).is_some()) {
-        network = skep_allocator::with_local_plugin(network);
-    }
+    let network = new(control.new_id(), &request.spec)?;
     let network = control
         .write(|tx| {
-            if let (true, Some(present)) = (spec.ingress, ingress(tx)) {
-                return Err(ControlError::Exists {
-                    what: format!("the ingress network ({})", present.id),
-                });
-            }
-            skep_allocator::check_network(tx, &network)
-                .map_err(|why| ControlError::argument(why.to_string()))?;
+            fits(tx, &network)?;
             Ok(tx.create(network)?)
         })
         .await?;
     Ok(CreateNetworkResponse { network: Some(Network::clone(&network)) })
+}
+
+/// Validates a spec, and returns the network to store.
+pub(crate) fn new(id: String, spec: &Option<NetworkSpec>) -> Result<Network, ControlError> {
+    let spec = validate::network_spec(spec)?;
+    let mut network = Network { id, spec: Some(spec.clone()), ..Default::default() };
+    let annotations = network.spec.as_mut().and_then(|spec| spec.annotations.as_mut());
+    if annotations.is_some_and(|a| a.labels.remove(LOCAL_PLUGIN_LABEL).is_some()) {
+        network = skep_allocator::with_local_plugin(network);
+    }
+    Ok(network)
+}
+
+/// Checks a new network against the existing ones.
+pub(crate) fn fits(tables: &Tables, network: &Network) -> Result<(), ControlError> {
+    let is_ingress = network.spec.as_ref().is_some_and(|spec| spec.ingress);
+    if let (true, Some(present)) = (is_ingress, ingress(tables)) {
+        return Err(ControlError::Exists { what: format!("the ingress network ({})", present.id) });
+    }
+    skep_allocator::check_network(tables, network)
+        .map_err(|why| ControlError::argument(why.to_string()))
 }
 
 /// Removes a network that nothing is attached to, or the ingress network when no service publishes ports by it.
@@ -104,15 +113,17 @@ pub(super) async fn remove(
     control: &ControlService,
     request: RemoveNetworkRequest,
 ) -> Result<RemoveNetworkResponse, ControlError> {
-    control
-        .write(|tx| {
-            let network = find(tx, &request.network_id, &request.name)?;
-            let id: NetworkId = id_of(&**network)?;
-            removable(tx, network, id)?;
-            Ok(tx.remove::<Network>(&id)?)
-        })
-        .await?;
+    control.write(|tx| delete(tx, &request.network_id, &request.name)).await?;
     Ok(RemoveNetworkResponse {})
+}
+
+/// Removes the network with this ID, or without an ID the one with this name.
+pub(crate) fn delete(tx: &mut Tx, id: &str, name: &str) -> Result<(), ControlError> {
+    let network = find(tx, id, name)?;
+    let id: NetworkId = id_of(&**network)?;
+    removable(tx, network, id)?;
+    tx.remove::<Network>(&id)?;
+    Ok(())
 }
 
 fn removable(tx: &Tx, network: &Network, id: NetworkId) -> Result<(), ControlError> {

@@ -50,6 +50,8 @@ pub(super) async fn create(
     request: CreateResourceRequest,
 ) -> Result<CreateResourceResponse, ControlError> {
     validate::resource(&request.annotations, &request.kind, request.payload.as_ref())?;
+    refuse_reserved(&request.kind)?;
+    refuse_reserved(request.annotations.as_ref().map_or("", |annotations| &annotations.name))?;
     let resource = Resource {
         id: control.new_id(),
         annotations: request.annotations,
@@ -69,6 +71,7 @@ pub(super) async fn update(
     let resource = control
         .write(|tx| {
             let mut resource: Resource = at_version(tx, &request.resource_id, request.resource_version)?;
+            refuse_reserved(&resource.kind)?;
             if let Some(annotations) = request.annotations {
                 let name = resource.annotations.as_ref().map_or("", |a| &a.name);
                 if annotations.name != name {
@@ -95,9 +98,22 @@ pub(super) async fn remove(
 ) -> Result<RemoveResourceResponse, ControlError> {
     control
         .write(|tx| {
-            let id: ResourceId = id_of(&**wanted::<Resource>(tx, &request.resource_id)?)?;
+            let resource = wanted::<Resource>(tx, &request.resource_id)?;
+            refuse_reserved(&resource.kind)?;
+            let id: ResourceId = id_of(&**resource)?;
             Ok(tx.remove::<Resource>(&id)?)
         })
         .await?;
     Ok(RemoveResourceResponse {})
+}
+
+/// Skep's own objects are written only by the code that keeps their rules.
+pub(super) fn refuse_reserved(name: &str) -> Result<(), ControlError> {
+    match skep_resources::is_reserved(name) {
+        true => Err(ControlError::Denied(format!(
+            "kinds and names that begin with {:?} belong to Skep; change its objects with the skep command, and give your own another name",
+            skep_resources::KIND_PREFIX
+        ))),
+        false => Ok(()),
+    }
 }

@@ -6,10 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use skep_input::duration::duration_text;
-use skep_objects::{
-    cluster::{self, DEAD_MANAGER_AFTER_MIN},
-    names,
-};
+use skep_objects::{cluster::DEAD_MANAGER_AFTER_MIN, names};
 use skep_proto::{
     dead_managers::DEMOTED_LABEL,
     swarmkit::{Node, NodeRole},
@@ -61,9 +58,7 @@ fn voters(group: &dyn RaftGroup) -> Vec<Voter> {
 }
 
 fn dead_after(tables: &Tables) -> Option<Duration> {
-    let spec = cluster::get(tables)?.spec.as_ref()?;
-    // A label that cannot be read was not accepted by this version.
-    cluster::dead_manager_after(spec).ok().flatten()
+    skep_resources::settings::demote_after(&skep_resources::settings::current(tables))
 }
 
 /// Whether a manager is being demoted: the group is judged anew when it is gone.

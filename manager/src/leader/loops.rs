@@ -6,7 +6,7 @@ use crate::{backup::former_members, keys, logs, roles};
 /// The loops of one leadership, one per line. A loop gets the time and random numbers only from its arguments.
 #[rustfmt::skip]
 pub(super) fn all(context: &ManagerContext) -> Vec<Loop> {
-    let LeaderServices { dispatcher, logs: broker, authority, allocator } = &context.services;
+    let LeaderServices { dispatcher, logs: broker, authority, allocator, deployer } = &context.services;
     let store = || context.store.clone();
     let group = || context.group.clone();
     let clock = || context.clock.clone();
@@ -23,6 +23,7 @@ pub(super) fn all(context: &ManagerContext) -> Vec<Loop> {
         Loop::new("allocator", skep_allocator::run(store(), allocator.clone())),
         Loop::new("network-keys", keys::run(store(), rng())),
         Loop::new("orchestrator", skep_orchestrator::run(store(), allocator.cache(), clock(), rng())),
+        Loop::spawned("deployments", deployer.clone().run()),
         Loop::new("rebalance-on-return", skep_orchestrator::rebalance_on_return(store(), clock())),
         Loop::new("scheduler", skep_scheduler::run(store(), clock())),
         Loop::new("constraint-enforcer", skep_scheduler::enforcer::run(store())),

@@ -24,7 +24,7 @@ use skep_raft_group::RaftGroup;
 use skep_store::Store;
 
 use self::defaults::ClusterSeed;
-use crate::{authority, logs::LogBroker, random::RandomSource};
+use crate::{authority, deployments::Deployer, logs::LogBroker, random::RandomSource};
 
 /// What the services of every manager use.
 #[derive(Clone)]
@@ -67,6 +67,8 @@ pub struct LeaderServices {
     pub authority: authority::Authority,
     /// What the allocator knows: full networks, and nodes that wait for addresses.
     pub allocator: AllocatorStatus,
+    /// Deployments of stacks.
+    pub deployer: Deployer,
 }
 
 /// Runs the control loops. Returns only if one of them does, which is a bug, with its name.
@@ -104,6 +106,7 @@ impl LeaderServices {
             logs: LogBroker::new(store.clone(), clock.clone()),
             authority,
             allocator: AllocatorStatus::default(),
+            deployer: Deployer::new(store.clone(), clock.clone(), random.rng()),
         }
     }
 }

@@ -3,9 +3,9 @@
 use skep_api::{Health, RaftServices};
 use skep_proto::{
     skep::{
-        backups_server::BackupsServer, diagnosis_server::DiagnosisServer,
-        former_members_server::FormerMembersServer, moves_server::MovesServer,
-        networks_server::NetworksServer, pairing_server::PairingServer,
+        backups_server::BackupsServer, deployments_server::DeploymentsServer,
+        diagnosis_server::DiagnosisServer, former_members_server::FormerMembersServer,
+        moves_server::MovesServer, networks_server::NetworksServer, pairing_server::PairingServer,
         raft_admin_server::RaftAdminServer, scheduling_server::SchedulingServer,
         sessions_server::SessionsServer, summaries_server::SummariesServer,
     },
@@ -22,6 +22,7 @@ use crate::{
     attachments::AttachmentService,
     backup::{former_members::FormerMembersService, service::BackupService},
     control::ControlService,
+    deployments::DeploymentsService,
     diagnosis::DiagnosisService,
     leader::ManagerContext,
     moves::MovesService,
@@ -93,6 +94,10 @@ fn common(
             context.store.clone(),
             context.group.clone(),
             context.clock.clone(),
+        )))
+        .add_service(DeploymentsServer::new(DeploymentsService::new(
+            context.services.deployer.clone(),
+            context.group.clone(),
         )))
         .add_service(MovesServer::new(MovesService::new(
             context.store.clone(),

@@ -2540,6 +2540,1030 @@ pub mod former_members_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// A part of an encoded DeploymentRequest, which may be larger than a message can be. An empty part ends it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct DeploymentRequestPart {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub data: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeploymentRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    /// Remove the services of the stack that the file lacks. A rollback always does.
+    #[prost(bool, tag = "4")]
+    pub prune: bool,
+    /// Fail after this time without progress. Not set: 10 minutes; 0: never.
+    #[prost(message, optional, tag = "5")]
+    pub progress_deadline: ::core::option::Option<::prost_types::Duration>,
+    #[prost(oneof = "deployment_request::Source", tags = "2, 3")]
+    pub source: ::core::option::Option<deployment_request::Source>,
+}
+/// Nested message and enum types in `DeploymentRequest`.
+pub mod deployment_request {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Source {
+        #[prost(message, tag = "2")]
+        File(super::StackFile),
+        /// The number of a deployment to return to; 0 for the last one that worked. Cancels unfinished deployments.
+        #[prost(uint64, tag = "3")]
+        RollbackTo(u64),
+    }
+}
+/// What a Compose file describes. Services refer to networks, secrets and configs by name.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StackFile {
+    #[prost(message, repeated, tag = "1")]
+    pub networks: ::prost::alloc::vec::Vec<
+        super::super::docker::swarmkit::v1::NetworkSpec,
+    >,
+    #[prost(message, repeated, tag = "2")]
+    pub services: ::prost::alloc::vec::Vec<StackService>,
+    #[prost(message, repeated, tag = "3")]
+    pub secrets: ::prost::alloc::vec::Vec<
+        super::super::docker::swarmkit::v1::SecretSpec,
+    >,
+    #[prost(message, repeated, tag = "4")]
+    pub configs: ::prost::alloc::vec::Vec<
+        super::super::docker::swarmkit::v1::ConfigSpec,
+    >,
+}
+/// What is stored of a stack with each deployment. It has no registry credentials and no data of secrets or configs.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StackContent {
+    #[prost(message, repeated, tag = "1")]
+    pub networks: ::prost::alloc::vec::Vec<
+        super::super::docker::swarmkit::v1::NetworkSpec,
+    >,
+    #[prost(message, repeated, tag = "2")]
+    pub services: ::prost::alloc::vec::Vec<StackService>,
+    /// The stored names of the secrets and configs that the file declares, whether or not a service uses them.
+    #[prost(string, repeated, tag = "3")]
+    pub secrets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub configs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StackService {
+    #[prost(message, optional, tag = "1")]
+    pub spec: ::core::option::Option<super::super::docker::swarmkit::v1::ServiceSpec>,
+    #[prost(message, repeated, tag = "2")]
+    pub after: ::prost::alloc::vec::Vec<ServiceDependency>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServiceDependency {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(enumeration = "DependencyCondition", tag = "2")]
+    pub condition: i32,
+    /// Continue without the service if it fails.
+    #[prost(bool, tag = "3")]
+    pub optional: bool,
+}
+/// One deployment of a stack. Stored as a resource.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Deployment {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    /// Counts from 1 in each stack.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+    #[prost(enumeration = "DeploymentState", tag = "3")]
+    pub state: i32,
+    /// "file", "rollback to NUMBER", or "found" for what others had deployed.
+    #[prost(string, tag = "4")]
+    pub origin: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "5")]
+    pub created_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// Later than created_at if the same content was deployed again.
+    #[prost(message, optional, tag = "6")]
+    pub submitted_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "7")]
+    pub finished_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// Whether all services have converged with this content at some time.
+    #[prost(bool, tag = "8")]
+    pub has_worked: bool,
+    /// Why it failed or was cancelled.
+    #[prost(string, tag = "9")]
+    pub error: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "10")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Names the DeploymentParts that hold its StackContent.
+    #[prost(string, tag = "11")]
+    pub content_digest: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "12")]
+    pub content_parts: u32,
+    /// The number of services in the content.
+    #[prost(uint32, tag = "13")]
+    pub services: u32,
+    /// Whether the content was also written to configs, where older command lines read it.
+    #[prost(bool, tag = "14")]
+    pub has_copy: bool,
+    #[prost(bool, tag = "15")]
+    pub prune: bool,
+    #[prost(message, optional, tag = "16")]
+    pub progress_deadline: ::core::option::Option<::prost_types::Duration>,
+    /// Indexes of services in the content that are not in the file, and that this deployment does not change.
+    #[prost(uint32, repeated, tag = "17")]
+    pub left: ::prost::alloc::vec::Vec<u32>,
+    /// Removed when the deployment has finished.
+    #[prost(message, repeated, tag = "18")]
+    pub credentials: ::prost::alloc::vec::Vec<RegistryCredentials>,
+    /// Names of the services that it has pruned.
+    #[prost(string, repeated, tag = "19")]
+    pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The services whose turn has come, in that order.
+    #[prost(message, repeated, tag = "20")]
+    pub applied: ::prost::alloc::vec::Vec<AppliedService>,
+    /// How many services have converged.
+    #[prost(uint32, tag = "21")]
+    pub converged: u32,
+    /// All services of a small stack; of a large one, some that have not converged.
+    #[prost(message, repeated, tag = "22")]
+    pub progress: ::prost::alloc::vec::Vec<ServiceProgress>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct RegistryCredentials {
+    #[prost(string, tag = "1")]
+    pub registry_auth: ::prost::alloc::string::String,
+    /// Indexes in the content.
+    #[prost(uint32, repeated, tag = "2")]
+    pub services: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppliedService {
+    /// Index in the content.
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    #[prost(enumeration = "ChangeAction", tag = "2")]
+    pub action: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServiceProgress {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The state of its slowest task. Not set while a slot has only a task of an older spec.
+    #[prost(
+        enumeration = "super::super::docker::swarmkit::v1::TaskState",
+        optional,
+        tag = "2"
+    )]
+    pub state: ::core::option::Option<i32>,
+    /// "2 out of 3 tasks"; empty until its turn has come.
+    #[prost(string, tag = "3")]
+    pub summary: ::prost::alloc::string::String,
+    /// The error of a task, or what the service waits for.
+    #[prost(string, tag = "4")]
+    pub trouble: ::prost::alloc::string::String,
+    #[prost(bool, tag = "5")]
+    pub has_converged: bool,
+}
+/// A part of a compressed StackContent. Stored as a resource; deployments with the same content share their parts.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeploymentPart {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub content_digest: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub index: u32,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub data: ::prost::bytes::Bytes,
+}
+/// What a deployment changes.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeploymentPlan {
+    #[prost(message, repeated, tag = "1")]
+    pub networks: ::prost::alloc::vec::Vec<NetworkChange>,
+    #[prost(message, repeated, tag = "2")]
+    pub payloads: ::prost::alloc::vec::Vec<PayloadChange>,
+    /// All services of the content in its order, then those that are removed. SubmitDeployment omits their specs.
+    #[prost(message, repeated, tag = "3")]
+    pub services: ::prost::alloc::vec::Vec<ServiceChange>,
+    /// Services that are not in the file, and are not pruned.
+    #[prost(string, repeated, tag = "4")]
+    pub left: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "5")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The deployment as it is queued.
+    #[prost(message, optional, tag = "6")]
+    pub deployment: ::core::option::Option<Deployment>,
+    /// The number of the deployment that a rollback returns to.
+    #[prost(uint64, tag = "7")]
+    pub rollback_to: u64,
+    /// The number of the deployment that must end before this one starts; 0 for none.
+    #[prost(uint64, tag = "8")]
+    pub waits_for: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NetworkChange {
+    /// KEEP for a network that differs from the file: networks cannot be changed.
+    #[prost(enumeration = "ChangeAction", tag = "1")]
+    pub action: i32,
+    #[prost(message, optional, tag = "2")]
+    pub old: ::core::option::Option<super::super::docker::swarmkit::v1::NetworkSpec>,
+    #[prost(message, optional, tag = "3")]
+    pub new: ::core::option::Option<super::super::docker::swarmkit::v1::NetworkSpec>,
+}
+/// A change of a secret or config. REPLACE creates a new object beside the old one.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PayloadChange {
+    #[prost(enumeration = "ChangeAction", tag = "1")]
+    pub action: i32,
+    #[prost(bool, tag = "2")]
+    pub is_secret: bool,
+    /// Its name in the file.
+    #[prost(string, tag = "3")]
+    pub file_name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "4")]
+    pub old: ::core::option::Option<PayloadSummary>,
+    #[prost(message, optional, tag = "5")]
+    pub new: ::core::option::Option<PayloadSummary>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PayloadSummary {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub labels: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Empty for a secret.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub data: ::prost::bytes::Bytes,
+    #[prost(string, tag = "4")]
+    pub driver: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub templating: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServiceChange {
+    #[prost(enumeration = "ChangeAction", tag = "1")]
+    pub action: i32,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The specs have names in place of IDs, and no registry credentials. They are omitted with KEEP and REMOVE.
+    #[prost(message, optional, tag = "3")]
+    pub old: ::core::option::Option<super::super::docker::swarmkit::v1::ServiceSpec>,
+    #[prost(message, optional, tag = "4")]
+    pub new: ::core::option::Option<super::super::docker::swarmkit::v1::ServiceSpec>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WaitDeploymentRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+    /// The version of the last response; 0 at first.
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WaitDeploymentResponse {
+    #[prost(message, optional, tag = "1")]
+    pub deployment: ::core::option::Option<Deployment>,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelDeploymentsRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelDeploymentsResponse {
+    #[prost(uint64, repeated, tag = "1")]
+    pub numbers: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClearDeploymentsRequest {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClearDeploymentsResponse {}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DependencyCondition {
+    /// Its containers were started.
+    Started = 0,
+    /// They run and pass their health checks.
+    Healthy = 1,
+    /// They have exited with code 0.
+    Completed = 2,
+}
+impl DependencyCondition {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Started => "DEPENDENCY_CONDITION_STARTED",
+            Self::Healthy => "DEPENDENCY_CONDITION_HEALTHY",
+            Self::Completed => "DEPENDENCY_CONDITION_COMPLETED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DEPENDENCY_CONDITION_STARTED" => Some(Self::Started),
+            "DEPENDENCY_CONDITION_HEALTHY" => Some(Self::Healthy),
+            "DEPENDENCY_CONDITION_COMPLETED" => Some(Self::Completed),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DeploymentState {
+    /// It waits for an earlier deployment of the stack.
+    Queued = 0,
+    Started = 1,
+    /// All services have converged.
+    Complete = 2,
+    Failed = 3,
+    Cancelled = 4,
+    /// An older command line has sent all services, and has not waited for the outcome.
+    Detached = 5,
+}
+impl DeploymentState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Queued => "DEPLOYMENT_STATE_QUEUED",
+            Self::Started => "DEPLOYMENT_STATE_STARTED",
+            Self::Complete => "DEPLOYMENT_STATE_COMPLETE",
+            Self::Failed => "DEPLOYMENT_STATE_FAILED",
+            Self::Cancelled => "DEPLOYMENT_STATE_CANCELLED",
+            Self::Detached => "DEPLOYMENT_STATE_DETACHED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DEPLOYMENT_STATE_QUEUED" => Some(Self::Queued),
+            "DEPLOYMENT_STATE_STARTED" => Some(Self::Started),
+            "DEPLOYMENT_STATE_COMPLETE" => Some(Self::Complete),
+            "DEPLOYMENT_STATE_FAILED" => Some(Self::Failed),
+            "DEPLOYMENT_STATE_CANCELLED" => Some(Self::Cancelled),
+            "DEPLOYMENT_STATE_DETACHED" => Some(Self::Detached),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ChangeAction {
+    Keep = 0,
+    Create = 1,
+    Update = 2,
+    /// Removed and created again, because the change is not possible in place.
+    Replace = 3,
+    Remove = 4,
+}
+impl ChangeAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Keep => "CHANGE_ACTION_KEEP",
+            Self::Create => "CHANGE_ACTION_CREATE",
+            Self::Update => "CHANGE_ACTION_UPDATE",
+            Self::Replace => "CHANGE_ACTION_REPLACE",
+            Self::Remove => "CHANGE_ACTION_REMOVE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CHANGE_ACTION_KEEP" => Some(Self::Keep),
+            "CHANGE_ACTION_CREATE" => Some(Self::Create),
+            "CHANGE_ACTION_UPDATE" => Some(Self::Update),
+            "CHANGE_ACTION_REPLACE" => Some(Self::Replace),
+            "CHANGE_ACTION_REMOVE" => Some(Self::Remove),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod deployments_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct DeploymentsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl DeploymentsClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> DeploymentsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> DeploymentsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            DeploymentsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Validates a deployment and says what it would change.
+        pub async fn plan_deployment(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::DeploymentRequestPart,
+            >,
+        ) -> std::result::Result<tonic::Response<super::DeploymentPlan>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/skep.v1.Deployments/PlanDeployment",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("skep.v1.Deployments", "PlanDeployment"));
+            self.inner.client_streaming(req, path, codec).await
+        }
+        /// Validates a deployment, creates its networks, secrets and configs, and queues it.
+        pub async fn submit_deployment(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::DeploymentRequestPart,
+            >,
+        ) -> std::result::Result<tonic::Response<super::DeploymentPlan>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/skep.v1.Deployments/SubmitDeployment",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("skep.v1.Deployments", "SubmitDeployment"));
+            self.inner.client_streaming(req, path, codec).await
+        }
+        /// Returns a deployment as soon as it has another version, or after a second.
+        pub async fn wait_deployment(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WaitDeploymentRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WaitDeploymentResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/skep.v1.Deployments/WaitDeployment",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("skep.v1.Deployments", "WaitDeployment"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends the running and the queued deployments of a stack. Services stay as they are.
+        pub async fn cancel_deployments(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelDeploymentsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelDeploymentsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/skep.v1.Deployments/CancelDeployments",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("skep.v1.Deployments", "CancelDeployments"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes the finished deployments of a stack, and the secrets and configs that only they use.
+        pub async fn clear_deployments(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ClearDeploymentsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ClearDeploymentsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallBufferCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/skep.v1.Deployments/ClearDeployments",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("skep.v1.Deployments", "ClearDeployments"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod deployments_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with DeploymentsServer.
+    #[async_trait]
+    pub trait Deployments: std::marker::Send + std::marker::Sync + 'static {
+        /// Validates a deployment and says what it would change.
+        async fn plan_deployment(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::DeploymentRequestPart>>,
+        ) -> std::result::Result<tonic::Response<super::DeploymentPlan>, tonic::Status>;
+        /// Validates a deployment, creates its networks, secrets and configs, and queues it.
+        async fn submit_deployment(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::DeploymentRequestPart>>,
+        ) -> std::result::Result<tonic::Response<super::DeploymentPlan>, tonic::Status>;
+        /// Returns a deployment as soon as it has another version, or after a second.
+        async fn wait_deployment(
+            &self,
+            request: tonic::Request<super::WaitDeploymentRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WaitDeploymentResponse>,
+            tonic::Status,
+        >;
+        /// Ends the running and the queued deployments of a stack. Services stay as they are.
+        async fn cancel_deployments(
+            &self,
+            request: tonic::Request<super::CancelDeploymentsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelDeploymentsResponse>,
+            tonic::Status,
+        >;
+        /// Removes the finished deployments of a stack, and the secrets and configs that only they use.
+        async fn clear_deployments(
+            &self,
+            request: tonic::Request<super::ClearDeploymentsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ClearDeploymentsResponse>,
+            tonic::Status,
+        >;
+    }
+    #[derive(Debug)]
+    pub struct DeploymentsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> DeploymentsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for DeploymentsServer<T>
+    where
+        T: Deployments,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/skep.v1.Deployments/PlanDeployment" => {
+                    #[allow(non_camel_case_types)]
+                    struct PlanDeploymentSvc<T: Deployments>(pub Arc<T>);
+                    impl<
+                        T: Deployments,
+                    > tonic::server::ClientStreamingService<super::DeploymentRequestPart>
+                    for PlanDeploymentSvc<T> {
+                        type Response = super::DeploymentPlan;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::DeploymentRequestPart>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Deployments>::plan_deployment(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PlanDeploymentSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/skep.v1.Deployments/SubmitDeployment" => {
+                    #[allow(non_camel_case_types)]
+                    struct SubmitDeploymentSvc<T: Deployments>(pub Arc<T>);
+                    impl<
+                        T: Deployments,
+                    > tonic::server::ClientStreamingService<super::DeploymentRequestPart>
+                    for SubmitDeploymentSvc<T> {
+                        type Response = super::DeploymentPlan;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::DeploymentRequestPart>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Deployments>::submit_deployment(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SubmitDeploymentSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/skep.v1.Deployments/WaitDeployment" => {
+                    #[allow(non_camel_case_types)]
+                    struct WaitDeploymentSvc<T: Deployments>(pub Arc<T>);
+                    impl<
+                        T: Deployments,
+                    > tonic::server::UnaryService<super::WaitDeploymentRequest>
+                    for WaitDeploymentSvc<T> {
+                        type Response = super::WaitDeploymentResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WaitDeploymentRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Deployments>::wait_deployment(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WaitDeploymentSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/skep.v1.Deployments/CancelDeployments" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelDeploymentsSvc<T: Deployments>(pub Arc<T>);
+                    impl<
+                        T: Deployments,
+                    > tonic::server::UnaryService<super::CancelDeploymentsRequest>
+                    for CancelDeploymentsSvc<T> {
+                        type Response = super::CancelDeploymentsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelDeploymentsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Deployments>::cancel_deployments(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelDeploymentsSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/skep.v1.Deployments/ClearDeployments" => {
+                    #[allow(non_camel_case_types)]
+                    struct ClearDeploymentsSvc<T: Deployments>(pub Arc<T>);
+                    impl<
+                        T: Deployments,
+                    > tonic::server::UnaryService<super::ClearDeploymentsRequest>
+                    for ClearDeploymentsSvc<T> {
+                        type Response = super::ClearDeploymentsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ClearDeploymentsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Deployments>::clear_deployments(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ClearDeploymentsSvc(inner);
+                        let codec = crate::codec::SmallBufferCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for DeploymentsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "skep.v1.Deployments";
+    impl<T> tonic::server::NamedService for DeploymentsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NetworkUsageRequest {
     /// The networks that are asked about, at most 1000; empty: all.
@@ -6216,6 +7240,35 @@ pub mod sessions_server {
     pub const SERVICE_NAME: &str = "skep.v1.Sessions";
     impl<T> tonic::server::NamedService for SessionsServer<T> {
         const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Stored as a resource. A field that is not set has its default.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterSettings {
+    /// How many silent nodes may be declared down at once.
+    #[prost(message, optional, tag = "1")]
+    pub lost_nodes_at_once: ::core::option::Option<NodeLimit>,
+    /// How many more may follow each minute.
+    #[prost(message, optional, tag = "2")]
+    pub lost_nodes_per_minute: ::core::option::Option<NodeLimit>,
+    /// How long a manager must have been unreachable before it is demoted.
+    #[prost(message, optional, tag = "3")]
+    pub dead_manager_after: ::core::option::Option<::prost_types::Duration>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeLimit {
+    #[prost(oneof = "node_limit::Limit", tags = "1, 2")]
+    pub limit: ::core::option::Option<node_limit::Limit>,
+}
+/// Nested message and enum types in `NodeLimit`.
+pub mod node_limit {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Limit {
+        #[prost(uint64, tag = "1")]
+        Count(u64),
+        /// Of all nodes.
+        #[prost(uint32, tag = "2")]
+        Percent(u32),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

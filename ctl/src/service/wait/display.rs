@@ -1,17 +1,13 @@
 //! What a person sees while a service converges: on a terminal a few lines that are drawn over and over, elsewhere a line
 //! for each thing worth a line.
 
-use std::{
-    collections::HashMap,
-    io::{self, IsTerminal as _, Write as _},
-    time::Duration,
-};
+use std::{collections::HashMap, io::Write as _, time::Duration};
 
+use skep_deployer::convergence::{Progress, SlotProgress};
 use skep_proto::swarmkit::TaskState;
 use tokio::time::Instant;
 
-use super::progress::{Progress, SlotProgress};
-use crate::{errors::one_line, shapes::words};
+use crate::{console::Stream, errors::one_line, shapes::words};
 
 /// More lines than this are of no use to a person; beyond it only the sum is shown.
 const SLOTS_MAX: usize = 20;
@@ -43,7 +39,7 @@ enum Kind {
 impl Display {
     /// For this process's standard error.
     pub fn on_stderr(quiet: bool) -> Display {
-        let kind = match (quiet, io::stderr().is_terminal()) {
+        let kind = match (quiet, Stream::Err.is_terminal()) {
             (true, _) => Kind::Quiet,
             (false, true) => Kind::Terminal { drawn: 0 },
             (false, false) => {
@@ -75,7 +71,7 @@ impl Display {
     }
 
     fn draw(&mut self, progress: &Progress, verify: Option<String>, now: Instant) {
-        let mut out = io::stderr().lock();
+        let mut out = Stream::Err;
         // Nobody may be left to read it; the command goes on all the same.
         let _ = match &mut self.kind {
             Kind::Quiet => Ok(()),
@@ -169,18 +165,10 @@ fn news(progress: &Progress, told: &mut HashMap<String, String>) -> Vec<String> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::service::wait::progress::Convergence;
 
     fn progress(slots: Vec<SlotProgress>) -> Progress {
         let headline = "overall progress: 1 out of 2 tasks".to_owned();
-        Progress {
-            headline,
-            slots,
-            convergence: Convergence::Pending,
-            has_no_nodes: false,
-            has_started: false,
-            failures: 0,
-        }
+        Progress { headline, slots, ..Progress::default() }
     }
 
     fn place(label: &str, state: TaskState, trouble: &str) -> SlotProgress {

@@ -1,10 +1,11 @@
-//! The state of some services, read once and then kept up to date by a watch.
+//! The state of a service, read once and then kept up to date by a watch.
 //!
 //! The watch is served by the manager at the socket, so a change of leader does not end it. When it ends anyway (the
 //! daemon was started again, or the client was too slow), it is opened anew and everything is read again.
 
 use std::{collections::HashMap, time::Duration};
 
+use skep_deployer::convergence::{Observed, Operation, Progress, assess};
 use skep_proto::swarmkit::{
     ListServiceStatusesRequest, Meta, Node, SelectBy, Service, Task, WatchActionKind, WatchMessage,
     WatchRequest, list_tasks_request::Filters, object::Object as Of, select_by::By,
@@ -31,29 +32,24 @@ const AGAIN: Duration = Duration::from_millis(500);
 /// Timeout for a response: longer than an election and than the restart of a daemon.
 pub const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// With more services than this, the changes of all services are watched: the managers compare each change with each filter.
-const FILTERED_MAX: usize = 20;
-
-/// All nodes by id.
-pub type Nodes = HashMap<String, Node>;
-
 /// What is known of a service.
 #[derive(Debug, Default)]
-pub struct ServiceState {
+struct ServiceState {
     /// The service; none when it was removed.
-    pub service: Option<Service>,
+    service: Option<Service>,
     /// Its tasks by id.
-    pub tasks: HashMap<String, Task>,
+    tasks: HashMap<String, Task>,
     /// How many tasks the managers want, where that follows from the nodes.
-    pub desired: u64,
+    desired: u64,
 }
 
-/// Follows services.
+/// Follows a service.
 pub struct ServiceWatcher {
     connection: Connection,
-    /// The services by id; nothing is known of them until the first [`ServiceWatcher::changed`].
-    services: HashMap<String, Option<ServiceState>>,
-    nodes: Nodes,
+    service_id: String,
+    /// Nothing is known until the first [`ServiceWatcher::changed`].
+    state: Option<ServiceState>,
+    nodes: HashMap<String, Node>,
     stream: Option<Streaming<WatchMessage>>,
     lost_at: Option<Instant>,
     /// How many tasks are wanted may have changed.
@@ -61,32 +57,29 @@ pub struct ServiceWatcher {
 }
 
 impl ServiceWatcher {
-    /// Follows no service yet.
-    pub fn new(connection: Connection) -> ServiceWatcher {
+    /// Follows the service with this ID.
+    pub fn new(connection: Connection, service_id: &str) -> ServiceWatcher {
         ServiceWatcher {
             connection,
-            services: HashMap::new(),
-            nodes: Nodes::new(),
+            service_id: service_id.to_owned(),
+            state: None,
+            nodes: HashMap::new(),
             stream: None,
             lost_at: None,
             recount: false,
         }
     }
 
-    /// Follows this service too. What is known of it is read anew.
-    pub fn follow(&mut self, service_id: &str) {
-        self.services.insert(service_id.to_owned(), None);
-        self.stream = None;
-    }
-
-    /// What is known of a service; nothing at first.
-    pub fn state(&self, service_id: &str) -> Option<&ServiceState> {
-        self.services.get(service_id)?.as_ref()
-    }
-
-    /// The nodes that tasks run on.
-    pub fn nodes(&self) -> &Nodes {
-        &self.nodes
+    /// How far the service has converged; not known at first.
+    pub fn progress(&self, operation: Operation) -> Option<Progress> {
+        let state = self.state.as_ref()?;
+        let observed = Observed {
+            service: state.service.as_ref(),
+            tasks: state.tasks.values().collect(),
+            desired: &|| state.desired,
+            node: &|id| self.nodes.get(id),
+        };
+        Some(assess(&observed, operation))
     }
 
     /// Waits until the state has changed. Dropping the future loses no change.
@@ -138,20 +131,18 @@ impl ServiceWatcher {
     /// Takes a change over. Says whether the managers may want another number of tasks now.
     fn take(&mut self, event: Event) -> bool {
         let removed = event.action() == WatchActionKind::WatchActionRemove;
+        let Some(state) = &mut self.state else { return false };
         match event.object.and_then(|object| object.object) {
             Some(Of::Node(node)) => {
                 let (id, meta) = (node.id.clone(), node.meta);
                 take_over(&mut self.nodes, id, node, removed, |own| is_older(&meta, &own.meta));
-                self.services.values().flatten().any(ServiceState::is_per_node)
+                state.is_per_node()
             }
-            Some(Of::Service(service)) => match self.services.get_mut(&service.id) {
-                Some(Some(state)) => state.take_service(service, removed),
-                _ => false,
-            },
-            Some(Of::Task(task)) => {
-                if let Some(Some(state)) = self.services.get_mut(&task.service_id) {
-                    state.take_task(task, removed);
-                }
+            Some(Of::Service(service)) if service.id == self.service_id => {
+                state.take_service(service, removed)
+            }
+            Some(Of::Task(task)) if task.service_id == self.service_id => {
+                state.take_task(task, removed);
                 false
             }
             _ => false,
@@ -160,13 +151,11 @@ impl ServiceWatcher {
 
     /// Asks the managers, which alone know what nodes a service is for, how many tasks there should be.
     async fn count(&mut self) -> Result<(), Status> {
-        let services = self.services.keys().cloned().collect();
+        let services = vec![self.service_id.clone()];
         let request = self.connection.request(ListServiceStatusesRequest { services });
         let reply = self.connection.control().list_service_statuses(request).await?;
-        for status in reply.into_inner().statuses {
-            if let Some(Some(state)) = self.services.get_mut(&status.service_id) {
-                state.desired = status.desired_tasks;
-            }
+        if let (Some(state), Some(status)) = (&mut self.state, reply.get_ref().statuses.first()) {
+            state.desired = status.desired_tasks;
         }
         self.recount = false;
         Ok(())
@@ -174,58 +163,44 @@ impl ServiceWatcher {
 
     /// Opens the watch first and reads then, so that nothing falls between the two.
     async fn open(&mut self) -> Result<(), Status> {
-        let ids: Vec<String> = self.services.keys().cloned().collect();
+        let id = &self.service_id;
         let request =
-            WatchRequest { entries: entries(&ids), resume_from: None, include_old_object: false };
+            WatchRequest { entries: entries(id), resume_from: None, include_old_object: false };
         // No deadline: the stream goes on for as long as it takes.
         let mut stream = self.connection.watch().watch(request).await?.into_inner();
         // The first message is empty and says that the watch stands.
         let established = stream.message().await?;
         established.ok_or_else(|| Status::unavailable("the stream ended"))?;
 
-        let mut services = Vec::new();
-        for id_prefixes in ids.chunks(task::FILTER_VALUES_MAX).map(<[String]>::to_vec) {
-            let selection = Selection { id_prefixes, ..Selection::default() };
-            services.extend(Service::list(&self.connection, selection).await?);
-        }
-        let filters = Filters { service_ids: ids.clone(), ..Filters::default() };
+        let selection = Selection { id_prefixes: vec![id.clone()], ..Selection::default() };
+        let service = Service::list(&self.connection, selection)
+            .await?
+            .into_iter()
+            .find(|service| service.id == *id);
+        let filters = Filters { service_ids: vec![id.clone()], ..Filters::default() };
         let tasks = task::list_raw(&self.connection, filters).await?;
         let nodes = Node::list(&self.connection, Selection::default()).await?;
         self.nodes = nodes.into_iter().map(|node| (node.id.clone(), node)).collect();
-        let mut states: HashMap<String, ServiceState> =
-            ids.into_iter().map(|id| (id, ServiceState::default())).collect();
-        for service in services {
-            if let Some(state) = states.get_mut(&service.id) {
-                state.service = Some(service);
-            }
-        }
-        for task in tasks {
-            if let Some(state) = states.get_mut(&task.service_id) {
-                state.tasks.insert(task.id.clone(), task);
-            }
-        }
-        self.services = states.into_iter().map(|(id, state)| (id, Some(state))).collect();
+        let tasks = tasks.into_iter().map(|task| (task.id.clone(), task)).collect();
+        self.state = Some(ServiceState { service, tasks, desired: 0 });
         self.recount = true;
         self.stream = Some(stream);
         Ok(())
     }
 }
 
-/// What is watched to follow these services: their own changes, those of their tasks, and those of the nodes.
-fn entries(service_ids: &[String]) -> Vec<WatchEntry> {
-    let entry =
-        |kind: &str, filters| WatchEntry { kind: kind.into(), action: EVERY_ACTION, filters };
-    let mut entries = vec![entry("node", Vec::new())];
-    if service_ids.len() > FILTERED_MAX {
-        entries.extend([entry("service", Vec::new()), entry("task", Vec::new())]);
-        return entries;
-    }
-    for id in service_ids {
-        let filter = |by| vec![SelectBy { by: Some(by) }];
-        entries.push(entry("service", filter(By::Id(id.clone()))));
-        entries.push(entry("task", filter(By::ServiceId(id.clone()))));
-    }
-    entries
+/// What is watched to follow a service: its own changes, those of its tasks, and those of the nodes.
+fn entries(id: &str) -> Vec<WatchEntry> {
+    let entry = |kind: &str, by: Option<By>| WatchEntry {
+        kind: kind.into(),
+        action: EVERY_ACTION,
+        filters: by.into_iter().map(|by| SelectBy { by: Some(by) }).collect(),
+    };
+    vec![
+        entry("node", None),
+        entry("service", Some(By::Id(id.into()))),
+        entry("task", Some(By::ServiceId(id.into()))),
+    ]
 }
 
 impl ServiceState {
@@ -312,12 +287,5 @@ mod tests {
         assert_eq!(state.tasks["t"].slot, 2);
         state.take_task(task(2, 30), true);
         assert!(state.tasks.is_empty());
-    }
-
-    #[test]
-    fn many_services_are_watched_without_filters() {
-        let ids = |count: usize| (0..count).map(|n| n.to_string()).collect::<Vec<_>>();
-        assert_eq!(entries(&ids(2)).len(), 5);
-        assert_eq!(entries(&ids(FILTERED_MAX + 1)).len(), 3);
     }
 }

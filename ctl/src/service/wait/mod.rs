@@ -1,25 +1,25 @@
-//! Waits until a service has converged, with progress output on standard error. `skep stack` uses the parts for many services.
+//! Waits until a service has converged, with progress output on standard error.
 //!
-//! `follow` watches services, their tasks and the nodes, `progress` assesses their state without a clock, `stability` knows how
-//! long a state has to last until it counts, and `display` shows the result.
+//! `follow` watches the service, its tasks and the nodes, `skep_deployer::convergence` assesses their state, and `display` shows
+//! the result.
 
 mod display;
 mod follow;
-mod progress;
-mod stability;
+
+pub use skep_deployer::convergence::Operation;
 
 pub use self::{
     display::Display,
-    follow::{SILENCE_MAX, ServiceWatcher, is_passing},
-    progress::{Convergence, Operation, Progress, SlotProgress, assess},
-    stability::Stability,
+    follow::{SILENCE_MAX, is_passing},
 };
 
 use std::time::Duration;
 
+use skep_deployer::convergence::{Convergence, Stability};
 use skep_proto::swarmkit::Service;
 use tokio::time::{Instant, sleep_until};
 
+use self::follow::ServiceWatcher;
 use crate::{connect::Connection, duration::duration, errors::Failure, objects::Stored as _};
 
 /// How often the display is brought up to date when nothing happens: it counts seconds.
@@ -40,6 +40,11 @@ pub struct WaitOptions {
 }
 
 impl WaitOptions {
+    /// Waits without a timeout.
+    pub fn until_converged(quiet: bool) -> WaitOptions {
+        WaitOptions { detach: None, quiet, wait: None }
+    }
+
     /// Whether the command ends without waiting.
     pub fn is_detached(&self) -> bool {
         self.detach == Some(true)
@@ -82,13 +87,11 @@ impl WaitOptions {
         let unfinished = |what: String| Failure::Unfinished { name: name.to_owned(), what };
         let started = Instant::now();
         let deadline = self.wait.map(|limit| started + limit);
-        let mut watcher = ServiceWatcher::new(connection.clone());
-        watcher.follow(&service.id);
+        let mut watcher = ServiceWatcher::new(connection.clone(), &service.id);
         let mut stability = Stability::default();
         loop {
             let now = Instant::now();
-            if let Some(state) = watcher.state(&service.id) {
-                let progress = assess(state, watcher.nodes(), operation);
+            if let Some(progress) = watcher.progress(operation) {
                 let left = stability.left(&progress.convergence, now);
                 match (&progress.convergence, left) {
                     (Convergence::Failed(why), _) => {
@@ -125,7 +128,7 @@ impl WaitOptions {
             tokio::select! {
                 changed = watcher.changed() => changed?,
                 () = sleep_until(next) => {}
-                _ = tokio::signal::ctrl_c() => {
+                () = crate::console::interrupted() => {
                     return Err(unfinished("interrupted; the service may still converge".into()));
                 }
             }

@@ -31,6 +31,7 @@ pub struct World {
     pub configs: Vec<Config>,
     pub networks: Vec<Network>,
     pub services: Vec<Service>,
+    pub resources: Vec<Resource>,
     /// Events that a watch sends before it ends.
     pub events: Vec<WatchMessage>,
     /// The version after which changes are available to resumed watches. `None`: every watch gets all events.

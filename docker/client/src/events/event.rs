@@ -37,6 +37,11 @@ impl ObjectEvent {
         };
         let object = event.object.as_ref().and_then(|o| o.object.as_ref())?;
         let (kind, mut id, name, meta) = identity(object);
+        // A running deployment stores its progress twice a second.
+        if matches!(object, Of::Resource(_) | Of::Extension(_)) && skep_resources::is_reserved(name)
+        {
+            return None;
+        }
         let mut attributes = BTreeMap::new();
         if !name.is_empty() {
             attributes.insert("name".to_owned(), name.to_owned());

@@ -7,6 +7,8 @@ mod references;
 mod statuses;
 mod update;
 
+use std::sync::Arc;
+
 use skep_allocator::with_static_ports;
 use skep_objects::{
     network::ingress,
@@ -22,7 +24,7 @@ use skep_proto::{
         RemoveServiceResponse, Service, ServiceSpec, Version,
     },
 };
-use skep_store::Tables;
+use skep_store::{Tables, Tx};
 use tonic::{Response, Status};
 
 use super::{
@@ -35,6 +37,7 @@ use super::{
 pub(crate) use prospective::prospective;
 pub(crate) use statuses::status;
 pub(super) use statuses::statuses;
+pub(crate) use update::replace;
 pub(super) use update::update;
 
 /// One service; on request with the defaults that apply where its spec says nothing.
@@ -77,18 +80,7 @@ pub(super) async fn create(
 ) -> Result<CreateServiceResponse, ControlError> {
     let spec = validate::service_spec(&request.spec)?;
     let id = control.new_id();
-    let service = control
-        .write(|tx| {
-            fits(tx, spec, &id)?;
-            Ok(tx.create(with_static_ports(Service {
-                id,
-                spec: Some(spec.clone()),
-                spec_version: Some(Version::default()),
-                job_status: is_job_spec(spec).then(|| job_run(0, tx.now())),
-                ..Default::default()
-            }))?)
-        })
-        .await?;
+    let service = control.write(|tx| insert(tx, id, spec)).await?;
     Ok(CreateServiceResponse { service: Some(Service::clone(&service)) })
 }
 
@@ -97,20 +89,43 @@ pub(super) async fn remove(
     control: &ControlService,
     request: RemoveServiceRequest,
 ) -> Result<RemoveServiceResponse, ControlError> {
-    control
-        .write(|tx| {
-            let id: ServiceId = id_of(&**wanted::<Service>(tx, &request.service_id)?)?;
-            Ok(tx.remove::<Service>(&id)?)
-        })
-        .await?;
+    control.write(|tx| delete(tx, &request.service_id)).await?;
     Ok(RemoveServiceResponse {})
+}
+
+/// Stores a new service with a valid spec.
+pub(crate) fn insert(
+    tx: &mut Tx,
+    id: String,
+    spec: &ServiceSpec,
+) -> Result<Arc<Service>, ControlError> {
+    fits(tx, spec, &id)?;
+    Ok(tx.create(with_static_ports(Service {
+        id,
+        spec: Some(spec.clone()),
+        spec_version: Some(Version::default()),
+        job_status: is_job_spec(spec).then(|| job_run(0, tx.now())),
+        ..Default::default()
+    }))?)
+}
+
+/// Removes a service.
+pub(crate) fn delete(tx: &mut Tx, id: &str) -> Result<(), ControlError> {
+    let id: ServiceId = id_of(&**wanted::<Service>(tx, id)?)?;
+    tx.remove::<Service>(&id)?;
+    Ok(())
 }
 
 /// The spec fits what is there: its references exist, its ports are free, and the network for them is there. Asked inside
 /// of the transaction that writes the service, so that of two that want one port only one gets it.
 fn fits(tables: &Tables, spec: &ServiceSpec, id: &str) -> Result<(), ControlError> {
+    has_what_it_needs(tables, spec)?;
+    ports::free(tables, spec, id)
+}
+
+/// The objects that the spec refers to exist, and so does the ingress network if it needs one.
+pub(crate) fn has_what_it_needs(tables: &Tables, spec: &ServiceSpec) -> Result<(), ControlError> {
     references::exist(tables, spec)?;
-    ports::free(tables, spec, id)?;
     if spec_needs_ingress(spec) && ingress(tables).is_none() {
         return Err(ControlError::Precondition(
             "service needs ingress network, but no ingress network is present".into(),

@@ -1,6 +1,6 @@
 //! Moving a service to its next spec, or back to its previous one.
 
-use std::mem;
+use std::{mem, sync::Arc};
 
 use skep_allocator::with_static_ports;
 use skep_objects::service::is_job_spec;
@@ -12,6 +12,8 @@ use skep_proto::{
         update_service_request::Rollback, update_status::UpdateState,
     },
 };
+
+use skep_store::Tx;
 
 use super::super::{ControlService, at_version, errors::ControlError, validate};
 
@@ -26,24 +28,37 @@ pub(in super::super) async fn update(
         .write(|tx| {
             let mut service: Service =
                 at_version(tx, &request.service_id, request.service_version)?;
-            let own = service.spec.clone().unwrap_or_default();
-            allowed(&own, spec)?;
-            if rollback {
-                roll_back(&mut service, tx.now())?;
-            } else {
-                advance(&mut service, spec);
+            if !rollback {
+                return replace(tx, service, spec);
             }
-            let next = service.spec.clone().unwrap_or_default();
-            super::fits(tx, &next, &service.id)?;
-            if is_job_spec(&next) {
-                let last = service.job_status.as_ref().and_then(|status| status.job_iteration);
-                let iteration = last.map_or(0, |last| last.index).saturating_add(1);
-                service.job_status = Some(super::job_run(iteration, tx.now()));
-            }
-            Ok(tx.update(with_static_ports(service))?)
+            allowed(&service.spec.clone().unwrap_or_default(), spec)?;
+            roll_back(&mut service, tx.now())?;
+            store(tx, service)
         })
         .await?;
     Ok(UpdateServiceResponse { service: Some(as_written(Service::clone(&service))) })
+}
+
+/// Gives a service its next spec, which is valid.
+pub(crate) fn replace(
+    tx: &mut Tx,
+    mut service: Service,
+    spec: &ServiceSpec,
+) -> Result<Arc<Service>, ControlError> {
+    allowed(&service.spec.clone().unwrap_or_default(), spec)?;
+    advance(&mut service, spec);
+    store(tx, service)
+}
+
+fn store(tx: &mut Tx, mut service: Service) -> Result<Arc<Service>, ControlError> {
+    let next = service.spec.clone().unwrap_or_default();
+    super::fits(tx, &next, &service.id)?;
+    if is_job_spec(&next) {
+        let last = service.job_status.as_ref().and_then(|status| status.job_iteration);
+        let iteration = last.map_or(0, |last| last.index).saturating_add(1);
+        service.job_status = Some(super::job_run(iteration, tx.now()));
+    }
+    Ok(tx.update(with_static_ports(service))?)
 }
 
 /// What the control loops cannot follow, since they see only the present spec.

@@ -127,3 +127,31 @@ async fn a_resource_is_updated_in_parts_and_listed_by_kind() {
     let got = done!(h, get_resource, GetResourceRequest { resource_id: created.id.clone() });
     assert_eq!(got.resource.as_ref(), listed.first());
 }
+
+#[tokio::test]
+async fn the_objects_of_skep_can_be_read_but_not_written() {
+    let h = Harness::new();
+    let write =
+        skep_resources::put(&h.store.view(), &skep_proto::skep::Deployment::default()).unwrap();
+    h.store.update(|tx| write.apply(tx)).await.unwrap();
+    let stored = done!(h, list_resources, ListResourcesRequest::default()).resources.remove(0);
+    extension(&h, "own").await;
+    let (resource_id, resource_version) = (stored.id, stored.meta.unwrap().version);
+    let update = UpdateResourceRequest {
+        resource_id: resource_id.clone(),
+        resource_version,
+        ..Default::default()
+    };
+    let extension_id = skep_resources::extension(&stored.kind).id;
+    let reserved = CreateExtensionRequest { annotations: named("skep.role"), ..Default::default() };
+    for (code, _) in [
+        refused!(h, create_resource, resource("forged", "SKEP.deployment")),
+        refused!(h, create_resource, resource("skep.deployment/shop/1/", "own")),
+        refused!(h, update_resource, update),
+        refused!(h, remove_resource, RemoveResourceRequest { resource_id }),
+        refused!(h, create_extension, reserved),
+        refused!(h, remove_extension, RemoveExtensionRequest { extension_id }),
+    ] {
+        assert_eq!(code, Code::PermissionDenied);
+    }
+}

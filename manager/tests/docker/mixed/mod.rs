@@ -2,6 +2,7 @@
 
 mod admission;
 mod compacted;
+mod deployments;
 mod failed_join;
 mod faults;
 mod members;

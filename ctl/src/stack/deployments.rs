@@ -1,0 +1,200 @@
+//! The calls of `skep.v1.Deployments`. They are repeated through a change of leader, and go to `fallback` while the leader does not
+//! know them.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+use skep_proto::skep::{
+    CancelDeploymentsRequest, ClearDeploymentsRequest, Deployment, DeploymentPlan,
+    DeploymentRequest, DeploymentRequestPart, WaitDeploymentRequest,
+};
+use tokio::time::{Instant, sleep};
+use tonic::{Code, Request, Response, Status};
+
+use super::fallback::{self, Fallback};
+use crate::{
+    cluster::cluster,
+    connect::Connection,
+    errors::{Failure, one_line},
+    service::wait::SILENCE_MAX,
+};
+
+/// The size of the parts of a request.
+const PART_BYTES: usize = 1 << 20;
+/// The delay before a call is repeated.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// Validates a request, and says what it would change.
+pub async fn plan(
+    connection: &Connection,
+    request: &DeploymentRequest,
+) -> Result<DeploymentPlan, Failure> {
+    match answer(
+        "plan the deployment",
+        connection.deployments().plan_deployment(parts(connection, request)).await,
+    )? {
+        Some(plan) => Ok(plan),
+        None => fallback::plan(connection, request).await,
+    }
+}
+
+/// Queues a deployment.
+pub async fn submit(
+    connection: &Connection,
+    request: &DeploymentRequest,
+) -> Result<DeploymentPlan, Failure> {
+    check_reachable(connection).await?;
+    repeated(async || {
+        let reply = connection.deployments().submit_deployment(parts(connection, request)).await;
+        if let Some(plan) = answer("submit the deployment", reply)? {
+            return Ok(plan);
+        }
+        // This machine's manager may know how to validate it.
+        plan(connection, request).await?;
+        fallback::submit(connection, request).await
+    })
+    .await
+}
+
+/// Cancels the unfinished deployments of a stack, and returns their numbers.
+pub async fn cancel(connection: &Connection, stack: &str) -> Result<Vec<u64>, Failure> {
+    check_reachable(connection).await?;
+    repeated(async || {
+        let request = connection.request(CancelDeploymentsRequest { stack: stack.to_owned() });
+        match answer(
+            "cancel the deployment",
+            connection.deployments().cancel_deployments(request).await,
+        )? {
+            Some(reply) => Ok(reply.numbers),
+            None => fallback::cancel(connection, stack).await,
+        }
+    })
+    .await
+}
+
+/// Removes the finished deployments of a stack.
+pub async fn clear(connection: &Connection, stack: &str) -> Result<(), Failure> {
+    check_reachable(connection).await?;
+    repeated(async || {
+        let request = connection.request(ClearDeploymentsRequest { stack: stack.to_owned() });
+        match answer(
+            "clear the history",
+            connection.deployments().clear_deployments(request).await,
+        )? {
+            Some(_) => Ok(()),
+            None => fallback::clear(connection, stack).await,
+        }
+    })
+    .await
+}
+
+/// Follows one deployment.
+pub struct Follower {
+    connection: Connection,
+    request: WaitDeploymentRequest,
+    /// Set while this process runs the deployments of the stack.
+    fallback: Option<Fallback>,
+}
+
+impl Follower {
+    /// Follows the deployment with this number.
+    pub fn new(connection: &Connection, stack: &str, number: u64) -> Follower {
+        let request = WaitDeploymentRequest { stack: stack.to_owned(), number, version: 0 };
+        Follower { connection: connection.clone(), request, fallback: None }
+    }
+
+    /// Whether the deployment stops when this process ends.
+    pub fn runs_here(&self) -> bool {
+        self.fallback.is_some()
+    }
+
+    /// Whether the leader runs deployments.
+    pub async fn has_controller(&mut self) -> Result<bool, Failure> {
+        Ok(self.ask_leader().await?.is_some())
+    }
+
+    /// The deployment after its next change, or after a moment.
+    pub async fn next(&mut self) -> Result<Deployment, Failure> {
+        repeated(async || {
+            if let Some(deployment) = self.ask_leader().await? {
+                self.fallback = None;
+                return Ok(deployment);
+            }
+            let WaitDeploymentRequest { stack, number, .. } = &self.request;
+            self.fallback
+                .get_or_insert_with(|| Fallback::new(stack))
+                .step(&self.connection, *number)
+                .await
+        })
+        .await
+    }
+
+    async fn ask_leader(&mut self) -> Result<Option<Deployment>, Failure> {
+        let request = self.connection.request(self.request.clone());
+        let reply = answer(
+            "follow the deployment",
+            self.connection.deployments().wait_deployment(request).await,
+        )?;
+        Ok(reply.map(|reply| {
+            self.request.version = reply.version;
+            reply.deployment.unwrap_or_default()
+        }))
+    }
+}
+
+/// A daemon that is locked or has no quorum is reported at once. Only what fails later is repeated.
+async fn check_reachable(connection: &Connection) -> Result<(), Failure> {
+    cluster(connection).await.map(drop)
+}
+
+fn parts(
+    connection: &Connection,
+    request: &DeploymentRequest,
+) -> Request<impl futures::Stream<Item = DeploymentRequestPart> + use<>> {
+    let encoded = Bytes::from(request.encode_to_vec());
+    let mut parts: Vec<Bytes> =
+        encoded.chunks(PART_BYTES).map(|part| encoded.slice_ref(part)).collect();
+    parts.push(Bytes::new());
+    connection.request(futures::stream::iter(
+        parts.into_iter().map(|data| DeploymentRequestPart { data }),
+    ))
+}
+
+/// `None` if the method is not known there.
+fn answer<T>(doing: &str, reply: Result<Response<T>, Status>) -> Result<Option<T>, Failure> {
+    match reply {
+        Ok(reply) => Ok(Some(reply.into_inner())),
+        Err(status) if status.code() == Code::Unimplemented => Ok(None),
+        Err(status) if status.code() == Code::InvalidArgument => {
+            Err(Failure::Invalid(one_line(status.message())))
+        }
+        Err(status) => Err(Failure::call(doing)(status)),
+    }
+}
+
+/// Repeats `attempt` while there is no leader, the daemon restarts, or others change the same objects.
+async fn repeated<T>(mut attempt: impl AsyncFnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+    let started = Instant::now();
+    loop {
+        match attempt().await {
+            Err(failure)
+                if failure.code().is_some_and(is_transient) && started.elapsed() < SILENCE_MAX =>
+            {
+                sleep(RETRY_DELAY).await
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+/// A daemon that is starting knows no method yet, and a version conflict has the code `Unknown`.
+pub fn is_transient(code: Code) -> bool {
+    use Code::{
+        Aborted, Cancelled, DeadlineExceeded, Internal, Unavailable, Unimplemented, Unknown,
+    };
+    matches!(
+        code,
+        Unavailable | DeadlineExceeded | Cancelled | Aborted | Unknown | Internal | Unimplemented
+    )
+}

@@ -1,0 +1,31 @@
+//! The IDs of the objects that services can refer to.
+
+use std::collections::HashMap;
+
+use skep_deployer::references::Directory;
+use skep_proto::swarmkit::{Config, Network, Secret};
+
+use crate::{
+    connect::Connection,
+    errors::Failure,
+    objects::{Selection, Stored},
+};
+
+/// The networks, secrets and configs of the swarm.
+pub async fn directory(connection: &Connection) -> Result<Directory, Failure> {
+    Ok(Directory {
+        networks: listed::<Network>(connection).await?,
+        secrets: listed::<Secret>(connection).await?,
+        configs: listed::<Config>(connection).await?,
+    })
+}
+
+/// The IDs of objects by name.
+pub fn ids<S: Stored>(objects: &[S]) -> HashMap<String, String> {
+    objects.iter().map(|object| (object.name().to_owned(), object.id().to_owned())).collect()
+}
+
+async fn listed<S: Stored>(connection: &Connection) -> Result<HashMap<String, String>, Failure> {
+    let objects = S::list(connection, Selection::default()).await;
+    Ok(ids(&objects.map_err(Failure::call(format!("list {}s", S::NOUN)))?))
+}

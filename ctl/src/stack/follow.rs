@@ -1,0 +1,256 @@
+//! Submits a deployment, prints what it does, and waits for its outcome.
+
+use std::time::Duration;
+
+use skep_deployer::{
+    content::listed,
+    convergence::{Progress, SlotProgress},
+    describe,
+    history::{History, is_unfinished},
+};
+use skep_proto::skep::{
+    ChangeAction, Deployment, DeploymentPlan, DeploymentRequest, DeploymentState, ServiceChange,
+};
+use tokio::time::{Instant, sleep_until};
+
+use super::{
+    deployments::{self, Follower},
+    fallback, show,
+};
+use crate::{
+    connect::Connection,
+    console::interrupted,
+    duration::duration,
+    errors::{Failure, one_line},
+    input::wire_duration,
+    output::Output,
+    service::{
+        dry_run::DryRun,
+        wait::{Display, WaitOptions},
+    },
+    session::Session,
+};
+
+/// The options of commands that start a deployment.
+#[derive(Debug, clap::Args)]
+pub struct RolloutOptions {
+    #[command(flatten)]
+    wait: WaitOptions,
+    /// Fail the deployment after this time without progress; 0 for never [default: 10m]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    progress_deadline: Option<Duration>,
+    #[command(flatten)]
+    dry_run: DryRun,
+}
+
+impl RolloutOptions {
+    /// Shows what a request would change, or submits it and waits.
+    pub async fn run(
+        &self,
+        session: &mut Session,
+        mut request: DeploymentRequest,
+    ) -> Result<(), Failure> {
+        if self.dry_run.is_asked() {
+            return show::dry_run(session, &request).await;
+        }
+        request.progress_deadline = self.progress_deadline.map(wire_duration);
+        let plan = deployments::submit(&session.connection, &request).await?;
+        show::warn(&plan);
+        print_objects(&mut session.output, &plan)?;
+        let number = plan.deployment.as_ref().map_or(0, |deployment| deployment.number);
+        if plan.waits_for != 0 {
+            let (earlier, stack) = (plan.waits_for, one_line(&request.stack));
+            eprintln!(
+                "Deployment {number} starts when deployment {earlier} has ended; see 'skep stack status {stack}'"
+            );
+            if self.wait.is_detached()
+                && Follower::new(&session.connection, &request.stack, number)
+                    .has_controller()
+                    .await?
+            {
+                return Ok(());
+            }
+        }
+        follow(session, &request.stack, number, &plan.services, &self.wait).await
+    }
+}
+
+/// Waits for a deployment as `wait` says. Prints a line for each of `services` that it changes.
+pub async fn follow(
+    session: &mut Session,
+    stack: &str,
+    number: u64,
+    services: &[ServiceChange],
+    wait: &WaitOptions,
+) -> Result<(), Failure> {
+    let mut follower = Follower::new(&session.connection, stack, number);
+    let mut display = Display::on_stderr(wait.is_quiet() || wait.is_detached());
+    let mut lines = Lines { services, printed: None };
+    let deadline = wait.limit().and_then(|limit| Instant::now().checked_add(limit));
+    let mut last = Deployment::default();
+    let stop = async {
+        tokio::select! {
+            () = interrupted() => "interrupted".to_owned(),
+            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
+                let limit = humantime::format_duration(wait.limit().unwrap_or_default());
+                format!("stack {} did not converge: not within {limit}", one_line(stack))
+            }
+        }
+    };
+    tokio::pin!(stop);
+    let why = loop {
+        tokio::select! {
+            next = follower.next() => last = next?,
+            why = &mut stop => break why,
+        }
+        lines.print(&mut session.output, &mut display, &last)?;
+        if !is_unfinished(&last) {
+            return outcome(&session.connection, &last, &mut display).await;
+        }
+        if last.state() == DeploymentState::Queued {
+            continue;
+        }
+        display.show(&progress(&last), None, Instant::now());
+        if wait.is_detached()
+            && (!follower.runs_here() || last.applied.len() == deployed_services(&last))
+        {
+            return Ok(());
+        }
+    };
+    let pending = last
+        .progress
+        .iter()
+        .filter(|service| !service.has_converged && !service.summary.is_empty());
+    let pending = listed(pending.map(describe).collect(), "; ");
+    let stack = one_line(stack);
+    let next = match follower.runs_here() {
+        true => format!(
+            "deployment {number} pauses, because the leader does not run deployments: 'skep stack status --follow {stack}' continues it"
+        ),
+        false => format!("deployment {number} continues: see 'skep stack status {stack}'"),
+    };
+    let separator = if pending.is_empty() { "" } else { ": " };
+    Err(Failure::Rollout(format!(
+        "{why}{separator}{}; {next}, or end it with 'skep stack cancel {stack}'",
+        one_line(&pending)
+    )))
+}
+
+/// Reports how a deployment has ended.
+async fn outcome(
+    connection: &Connection,
+    deployment: &Deployment,
+    display: &mut Display,
+) -> Result<(), Failure> {
+    let stack = one_line(&deployment.stack);
+    if deployment.state() == DeploymentState::Complete {
+        display.converged(&progress(deployment), &format!("stack {stack}"), Instant::now());
+        deployment.warnings.iter().for_each(|warning| eprintln!("Warning: {}", one_line(warning)));
+        return Ok(());
+    }
+    display.show(&progress(deployment), None, Instant::now());
+    let tables = fallback::read::history(connection, &deployment.stack).await.unwrap_or_default();
+    let records = History::read(&tables, &deployment.stack)
+        .map(|history| history.records)
+        .unwrap_or_default();
+    let is_way_back =
+        |other: &Deployment| other.has_worked && other.content_digest != deployment.content_digest;
+    let hint = match records.first() {
+        Some(newest) if newest.deployment.number != deployment.number => {
+            format!("see 'skep stack status {stack}'")
+        }
+        _ if records.iter().any(|record| is_way_back(&record.deployment)) => {
+            format!("'skep stack rollback {stack}' goes back")
+        }
+        Some(_) if !deployment.has_worked && deployment.state() == DeploymentState::Failed => {
+            format!("'skep stack rm {stack}' removes it")
+        }
+        _ => format!("see 'skep stack ps {stack}'"),
+    };
+    Err(Failure::Rollout(format!(
+        "stack {stack} did not converge: {}; {hint}",
+        one_line(&deployment.error)
+    )))
+}
+
+/// The number of services that a deployment applies.
+pub fn deployed_services(deployment: &Deployment) -> usize {
+    (deployment.services as usize).saturating_sub(deployment.left.len())
+}
+
+fn progress(deployment: &Deployment) -> Progress {
+    let Deployment { stack, converged, progress, .. } = deployment;
+    let slot = |service: &skep_proto::skep::ServiceProgress| SlotProgress {
+        label: service.name.clone(),
+        state: service.state.map(|_| service.state()),
+        trouble: service.trouble.clone(),
+    };
+    Progress {
+        headline: format!(
+            "stack {}: {converged} out of {} services converged",
+            one_line(stack),
+            deployed_services(deployment)
+        ),
+        slots: progress.iter().map(slot).collect(),
+        ..Progress::default()
+    }
+}
+
+fn print_objects(output: &mut Output, plan: &DeploymentPlan) -> Result<(), Failure> {
+    if plan.rollback_to != 0 {
+        output.line(format!("Rolling back to deployment {}", plan.rollback_to))?;
+    }
+    for network in plan.networks.iter().filter(|change| change.action() == ChangeAction::Create) {
+        output.line(format!("Creating network {}", one_line(show::network_name(network))))?;
+    }
+    for change in &plan.payloads {
+        let Some(new) = &change.new else { continue };
+        let doing = if change.action() == ChangeAction::Update { "Updating" } else { "Creating" };
+        output.line(format!("{doing} {} {}", show::noun(change), one_line(&new.name)))?;
+    }
+    Ok(())
+}
+
+/// Prints what a deployment has done with services, each line once.
+struct Lines<'s> {
+    services: &'s [ServiceChange],
+    /// How many of the applied services were seen. `None` until the deployment has started.
+    printed: Option<usize>,
+}
+
+impl Lines<'_> {
+    fn print(
+        &mut self,
+        output: &mut Output,
+        display: &mut Display,
+        deployment: &Deployment,
+    ) -> Result<(), Failure> {
+        if deployment.state() == DeploymentState::Queued
+            || self.services.is_empty() && deployment.services > 0
+        {
+            return Ok(());
+        }
+        let mut lines: Vec<(&str, &str)> = Vec::new();
+        if self.printed.is_none() {
+            lines.extend(deployment.removed.iter().map(|name| ("Removing", name.as_str())));
+        }
+        for applied in deployment.applied.iter().skip(self.printed.unwrap_or(0)) {
+            let Some(ServiceChange { name, .. }) = self.services.get(applied.index as usize) else {
+                continue;
+            };
+            let doing: &[&str] = match applied.action() {
+                ChangeAction::Create => &["Creating"],
+                ChangeAction::Update => &["Updating"],
+                ChangeAction::Replace => &["Removing", "Creating"],
+                ChangeAction::Keep | ChangeAction::Remove => &[],
+            };
+            lines.extend(doing.iter().map(|doing| (*doing, name.as_str())));
+        }
+        self.printed = Some(deployment.applied.len());
+        for (doing, name) in lines {
+            display.end();
+            output.line(format!("{doing} service {}", one_line(name)))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,144 @@
+//! The images of a stack: their digests, and the credentials for pulling them.
+
+use std::collections::{BTreeSet, HashMap};
+
+use clap::ValueEnum;
+use skep_deployer::{content::name, references::container};
+use skep_proto::swarmkit::{Platform, ServiceSpec, task_spec::Runtime};
+use skep_stack::Objects;
+
+use super::list::services;
+use crate::{
+    connect::Connection,
+    errors::Failure,
+    service::registry::{Credentials, is_resolving_by_default, resolve_images},
+};
+
+/// The image of a service as its file has it. Docker's clients set the same label.
+const IMAGE_LABEL: &str = "com.docker.stack.image";
+
+/// When a registry is asked for the digest of an image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum ResolveImage {
+    Always,
+    Changed,
+    Never,
+}
+
+/// Pins images to their digests.
+pub async fn resolve(
+    connection: &Connection,
+    stack: &str,
+    when: Option<ResolveImage>,
+    objects: &mut Objects,
+) -> Result<(), Failure> {
+    let when = when.unwrap_or(if is_resolving_by_default() {
+        ResolveImage::Always
+    } else {
+        ResolveImage::Never
+    });
+    if when == ResolveImage::Never {
+        return Ok(());
+    }
+    let live = services(connection, stack).await?;
+    let live: HashMap<_, _> = live
+        .iter()
+        .filter_map(|service| service.spec.as_ref())
+        .map(|spec| (name(Some(spec)), spec))
+        .collect();
+    let mut specs: Vec<(&mut ServiceSpec, Option<&ServiceSpec>)> = Vec::new();
+    for skep_stack::Service { spec, .. } in &mut objects.services {
+        let live = live.get(name(Some(spec))).copied();
+        if when == ResolveImage::Always || live.map(image_of_file) != Some(image_of_file(spec)) {
+            // The platform of the file is not the registry's.
+            let live = live.filter(|_| platforms(spec).is_empty());
+            specs.push((spec, live));
+        }
+    }
+    resolve_images(specs.iter_mut().map(|(spec, _)| &mut **spec)).await;
+    for (spec, live) in specs {
+        live.inspect(|live| keep_equivalent_platforms(spec, live));
+    }
+    Ok(())
+}
+
+/// Versions of Docker's CLI list the platforms of one image differently, or not at all. That is no reason to restart its tasks.
+fn keep_equivalent_platforms(spec: &mut ServiceSpec, live: &ServiceSpec) {
+    let known = |spec| -> BTreeSet<(String, String)> {
+        let known = platforms(spec).iter().filter(|platform| platform.os != "unknown");
+        known.map(|platform| (platform.os.clone(), platform.architecture.clone())).collect()
+    };
+    let is_equivalent =
+        image(spec) == image(live) && (platforms(live).is_empty() || known(spec) == known(live));
+    if let Some(placement) =
+        spec.task.as_mut().and_then(|task| task.placement.as_mut()).filter(|_| is_equivalent)
+    {
+        placement.platforms = platforms(live).to_vec();
+    }
+}
+
+/// Gives services the credentials for their images, where there are any.
+pub fn add_credentials(objects: &mut Objects) -> Result<(), Failure> {
+    let credentials = Credentials::read()?;
+    for service in &mut objects.services {
+        let task = service.spec.task.as_deref_mut();
+        let Some(container) = task.and_then(container) else { continue };
+        if credentials.has_image(&container.image) {
+            container.pull_options = Some(credentials.of_image(&container.image)?);
+        }
+    }
+    Ok(())
+}
+
+fn image(spec: &ServiceSpec) -> Option<&str> {
+    match &spec.task.as_ref()?.runtime {
+        Some(Runtime::Container(container)) => Some(&container.image),
+        _ => None,
+    }
+}
+
+fn image_of_file(spec: &ServiceSpec) -> Option<&str> {
+    spec.annotations.as_ref()?.labels.get(IMAGE_LABEL).map(String::as_str)
+}
+
+fn platforms(spec: &ServiceSpec) -> &[Platform] {
+    spec.task
+        .as_ref()
+        .and_then(|task| task.placement.as_ref())
+        .map_or(&[], |placement| &placement.platforms)
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::swarmkit::{ContainerSpec, Placement, TaskSpec};
+
+    use super::*;
+
+    fn spec(image: &str, systems: &[&str]) -> ServiceSpec {
+        let container = ContainerSpec { image: image.into(), ..Default::default() };
+        let platforms =
+            systems.iter().map(|os| Platform { os: (*os).into(), ..Default::default() }).collect();
+        let placement = Some(Placement { platforms, ..Default::default() });
+        let task = TaskSpec {
+            runtime: Some(Runtime::Container(container)),
+            placement,
+            ..Default::default()
+        };
+        ServiceSpec { task: Some(task.into()), ..Default::default() }
+    }
+
+    #[test]
+    fn another_list_of_the_same_platforms_is_no_change() {
+        let resolved = spec("a@1", &["linux", "unknown", "windows", "linux"]);
+        for (live, is_kept) in [
+            (spec("a@1", &["windows", "linux"]), true),
+            (spec("a@1", &[]), true),
+            (spec("a@1", &["linux"]), false),
+            (spec("a@2", &[]), false),
+        ] {
+            let mut wanted = resolved.clone();
+            keep_equivalent_platforms(&mut wanted, &live);
+            assert_eq!(&wanted, if is_kept { &live } else { &resolved });
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! `skep stack status` and `cancel`: the deployments that are running.
+
+use serde_json::{Value, json};
+use skep_deployer::history::{History, Record, state_word};
+use skep_proto::skep::{Deployment, DeploymentState, ServiceProgress};
+
+use super::{
+    deployments::{self, Follower},
+    fallback,
+    follow::{deployed_services, follow},
+};
+use crate::{
+    errors::{Failure, one_line},
+    name_arg::NameArg,
+    output::{Column, Output, column},
+    service::wait::WaitOptions,
+    session::Session,
+    shapes::{time, words},
+};
+
+const COLUMNS: &[Column] = &[
+    column("Service", "SERVICE"),
+    column("State", "STATE"),
+    column("Progress", "PROGRESS"),
+    column("Message", "MESSAGE"),
+];
+
+/// Show the progress or the outcome of a stack's latest deployment
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  skep stack status shop\n  skep stack status --follow shop")]
+pub struct Status {
+    /// Wait until the deployment has ended; exit code 3 unless it succeeds
+    #[arg(short, long)]
+    follow: bool,
+    /// With --follow, suppress progress output
+    #[arg(short, long, requires = "follow")]
+    quiet: bool,
+    /// Name of the stack
+    #[arg(add = NameArg::OF_GROUP)]
+    stack: String,
+}
+
+/// Cancel the running and the queued deployments of a stack
+///
+/// Services that were already updated continue with their update; the others stay as they are.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  skep stack cancel shop")]
+pub struct Cancel {
+    /// Name of the stack
+    #[arg(add = NameArg::OF_GROUP)]
+    stack: String,
+}
+
+impl Status {
+    /// Prints the unfinished deployments, or else the last one.
+    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let records = records(&session, &self.stack).await?;
+        let (newest, stack) = (&records[0], one_line(&self.stack));
+        if self.follow {
+            if !newest.is_typed || newest.deployment.state() == DeploymentState::Detached {
+                let text = format!(
+                    "an older version of skep has made the last deployment of stack {stack}; see 'skep stack history {stack}'"
+                );
+                return Err(Failure::Invalid(text));
+            }
+            return follow(
+                &mut session,
+                &self.stack,
+                newest.deployment.number,
+                &[],
+                &WaitOptions::until_converged(self.quiet),
+            )
+            .await;
+        }
+        let active: Vec<&Record> =
+            records.iter().rev().filter(|record| record.is_active()).collect();
+        let Some(running) = active.first() else {
+            return print(&mut session.output, &newest.deployment);
+        };
+        for (index, record) in active.iter().enumerate() {
+            if index > 0 {
+                session.output.line("")?;
+            }
+            print(&mut session.output, &record.deployment)?;
+        }
+        if !Follower::new(&session.connection, &self.stack, running.deployment.number)
+            .has_controller()
+            .await?
+        {
+            eprintln!(
+                "Warning: the leader does not run deployments; unless a command is still running this one, continue it with 'skep stack status --follow {stack}'"
+            );
+        }
+        Ok(())
+    }
+}
+
+impl Cancel {
+    /// Prints a line for each deployment that it has cancelled.
+    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let numbers = deployments::cancel(&session.connection, &self.stack).await?;
+        if numbers.is_empty() {
+            records(&session, &self.stack).await?;
+            return session.output.line("No deployment is running.");
+        }
+        numbers
+            .iter()
+            .try_for_each(|number| session.output.line(format!("Cancelled deployment {number}")))
+    }
+}
+
+/// The deployments of a stack, the newest first. There is at least one.
+async fn records(session: &Session, stack: &str) -> Result<Vec<Record>, Failure> {
+    let tables = fallback::read::history(&session.connection, stack).await?;
+    let records = History::read(&tables, stack)?.records;
+    match (records.is_empty(), tables.count::<skep_proto::swarmkit::Service>()) {
+        (false, _) => Ok(records),
+        (true, 0) => Err(Failure::NotFound { noun: "stack", name: stack.to_owned() }),
+        (true, _) => Err(Failure::Invalid(format!(
+            "stack {0} has no history, because only 'skep stack deploy' records deployments; see 'skep stack services {0}'",
+            one_line(stack)
+        ))),
+    }
+}
+
+fn print(output: &mut Output, deployment: &Deployment) -> Result<(), Failure> {
+    let Deployment { number, origin, converged, error, .. } = deployment;
+    output.line(format!(
+        "Deployment {number} ({}): {}",
+        one_line(origin),
+        state_word(deployment.state())
+    ))?;
+    for (label, at) in
+        [("Submitted", &deployment.submitted_at), ("Finished", &deployment.finished_at)]
+    {
+        if at.is_some() {
+            output.line(format!("{label}: {}", time::ago_or_nothing(at.as_ref())))?;
+        }
+    }
+    if !error.is_empty() {
+        output.line(format!("Error: {}", one_line(error)))?;
+    }
+    deployment
+        .warnings
+        .iter()
+        .try_for_each(|warning| output.line(format!("Warning: {}", one_line(warning))))?;
+    if deployment.applied.is_empty() {
+        return Ok(());
+    }
+    output.line(format!(
+        "Services: {converged} out of {} converged",
+        deployed_services(deployment)
+    ))?;
+    let rows: Vec<Value> = deployment.progress.iter().map(row).collect();
+    if !rows.is_empty() {
+        output.line("")?;
+        output.table(COLUMNS, &rows)?;
+    }
+    Ok(())
+}
+
+fn row(service: &ServiceProgress) -> Value {
+    let state = match service.state {
+        _ if service.has_converged => "converged",
+        _ if service.summary.is_empty() => "waiting",
+        Some(_) => words::task_state(service.state()),
+        None => "updating",
+    };
+    json!({ "Service": service.name, "State": state, "Progress": service.summary, "Message": service.trouble })
+}

@@ -1,0 +1,363 @@
+//! Assesses how far a service has converged.
+
+mod stability;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use skep_proto::interned::Interned;
+use skep_proto::swarmkit::{
+    Node, NodeStatus, Service, ServiceSpec, Task, TaskSpec, TaskState, UpdateConfig, node_status,
+    service_spec::Mode, task_spec::Runtime, update_status::UpdateState,
+};
+
+pub use self::stability::Stability;
+
+/// How long tasks have to run on when the spec does not say: what the managers take then.
+const MONITOR: Duration = Duration::from_secs(5);
+
+/// The operation that is waited for: a rollback succeeds, unless an update was asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    /// A new spec is deployed.
+    Update,
+    /// The previous spec is restored.
+    Rollback,
+}
+
+/// A service and what its progress depends on.
+pub struct Observed<'o> {
+    /// `None` if it was removed.
+    pub service: Option<&'o Service>,
+    /// All its tasks.
+    pub tasks: Vec<&'o Task>,
+    /// How many tasks the managers want. Called only where that follows from the nodes.
+    pub desired: &'o dyn Fn() -> u64,
+    /// Finds a node by its ID.
+    pub node: &'o dyn Fn(&str) -> Option<&'o Node>,
+}
+
+/// The progress of a service.
+#[derive(Debug, Default, PartialEq)]
+pub struct Progress {
+    /// `overall progress: 2 out of 3 tasks`.
+    pub headline: String,
+    /// How far each slot or node is.
+    pub slots: Vec<SlotProgress>,
+    /// Whether it is over.
+    pub convergence: Convergence,
+    /// The service is for every node that it may be on, and that is none.
+    pub has_no_nodes: bool,
+    /// All containers were started, though their health checks may not have passed yet.
+    pub has_started: bool,
+    /// How many tasks of the present spec failed in a slot where none runs now; the highest count of all slots. The managers
+    /// keep only the last few tasks of a slot.
+    pub failures: usize,
+    /// How many tasks there should be.
+    pub wanted: u64,
+    /// How many tasks of the present spec run.
+    pub running: u64,
+    /// How many have exited with code 0, and have no successor.
+    pub completed: u64,
+}
+
+/// How far the task of a slot or node is.
+#[derive(Debug, PartialEq)]
+pub struct SlotProgress {
+    /// `1/3`, or the name of a node.
+    pub label: String,
+    /// The state of the task that counts there, if there is one.
+    pub state: Option<TaskState>,
+    /// What went wrong there last, or keeps the task waiting.
+    pub trouble: String,
+}
+
+/// Whether it is over.
+#[derive(Debug, Default, PartialEq)]
+pub enum Convergence {
+    /// Not yet.
+    #[default]
+    Pending,
+    /// As the spec says; it counts when it stays so for this long.
+    Converged { verify: Duration },
+    /// Not as the spec says, and nothing is left that could change it.
+    Stuck(String),
+    /// It will not be as the spec says.
+    Failed(String),
+}
+
+/// Assesses the progress of a service.
+pub fn assess(observed: &Observed<'_>, operation: Operation) -> Progress {
+    let Some((service, spec)) = observed.service.and_then(|s| Some((s, s.spec.as_ref()?))) else {
+        let convergence = Convergence::Failed("the service was removed".into());
+        return Progress { convergence, ..Progress::default() };
+    };
+    let counted = match &spec.mode {
+        Some(Mode::Replicated(replicated)) => {
+            let label = |slot: u64| format!("{slot}/{}", replicated.replicas);
+            let desired = Desired::Exactly(replicated.replicas);
+            by_slot(observed, service, spec, desired, |task| (task.slot, label(task.slot)))
+        }
+        Some(Mode::Global(_)) => {
+            by_slot(observed, service, spec, Desired::AtLeast((observed.desired)()), |task| {
+                (task.node_id.clone(), node_name(observed, &task.node_id))
+            })
+        }
+        Some(Mode::ReplicatedJob(job)) => of_job(observed, service, Some(job.total_completions)),
+        Some(Mode::GlobalJob(_)) | None => of_job(observed, service, None),
+    };
+    let per_node = matches!(spec.mode, Some(Mode::Global(_) | Mode::GlobalJob(_)));
+    let has_no_nodes = per_node && counted.wanted == 0;
+    Progress { has_no_nodes, ..with_update_status(counted, service, spec, operation) }
+}
+
+/// How many tasks there should be.
+enum Desired {
+    Exactly(u64),
+    AtLeast(u64),
+}
+
+fn by_slot<K: Ord>(
+    observed: &Observed<'_>,
+    service: &Service,
+    spec: &ServiceSpec,
+    wanted: Desired,
+    slot_of: impl Fn(&Task) -> (K, String),
+) -> Progress {
+    let mut slots: BTreeMap<K, (String, Vec<&Task>)> = BTreeMap::new();
+    for task in &observed.tasks {
+        let (key, label) = slot_of(task);
+        slots.entry(key).or_insert_with(|| (label, Vec::new())).1.push(task);
+    }
+    let (mut running, mut alive, mut moving, mut shown) = (0, 0, false, Vec::new());
+    let (mut started, mut failures, mut completed) = (0, 0, 0);
+    let mut last_trouble = String::new();
+    for (label, tasks) in slots.values() {
+        let current = tasks
+            .iter()
+            .filter(|task| is_wanted(task) && is_current(task, service, spec))
+            .max_by_key(|task| (state_of(task).min(TaskState::Running), created(task)));
+        let there = tasks.iter().any(|task| is_wanted(task));
+        let runs = current.is_some_and(|task| {
+            state_of(task) == TaskState::Running && !is_down((observed.node)(&task.node_id))
+        });
+        alive += u64::from(there);
+        running += u64::from(runs);
+        started += u64::from(current.is_some_and(|task| state_of(task) >= TaskState::Starting));
+        if !runs {
+            let of_spec = tasks.iter().filter(|task| is_current(task, service, spec));
+            failures = failures.max(of_spec.filter(|task| has_failed(task)).count());
+        }
+        let newest = tasks.iter().max_by_key(|task| created(task)).filter(|_| !there);
+        completed += u64::from(newest.is_some_and(|task| {
+            state_of(task) == TaskState::Complete
+                && task.desired_state() != TaskState::Remove
+                && is_current(task, service, spec)
+        }));
+        moving |= there && !runs;
+        let trouble = if runs { String::new() } else { trouble(tasks) };
+        if !trouble.is_empty() {
+            last_trouble.clone_from(&trouble);
+        }
+        if there {
+            shown.push(SlotProgress {
+                label: label.clone(),
+                state: current.map(|t| state_of(t)),
+                trouble,
+            });
+        }
+    }
+    let want = match wanted {
+        Desired::Exactly(count) => count,
+        Desired::AtLeast(count) => alive.max(count),
+    };
+    let ended = observed.tasks.iter().any(|task| state_of(task) > TaskState::Running);
+    let convergence = if running == want && alive == want {
+        Convergence::Converged { verify: Duration::ZERO }
+    } else if !moving && ended && alive < want {
+        let because =
+            if last_trouble.is_empty() { String::new() } else { format!(": {last_trouble}") };
+        Convergence::Stuck(format!(
+            "{} of {want} tasks ended and are not restarted by the restart policy{because}",
+            want - alive
+        ))
+    } else {
+        Convergence::Pending
+    };
+    let headline = format!("{running} out of {want} tasks");
+    Progress {
+        headline,
+        slots: shown,
+        convergence,
+        has_no_nodes: false,
+        has_started: started >= want,
+        failures,
+        wanted: want,
+        running,
+        completed,
+    }
+}
+
+fn of_job(observed: &Observed<'_>, service: &Service, total: Option<u64>) -> Progress {
+    let run = service.job_status.as_ref().and_then(|job| job.job_iteration);
+    let of_this_run =
+        |task: &&Task| task.job_iteration.unwrap_or_default() == run.unwrap_or_default();
+    let tasks: Vec<&Task> = observed.tasks.iter().copied().filter(of_this_run).collect();
+    let place = |task: &Task| match total {
+        Some(_) => (task.slot, String::new()),
+        None => (0, task.node_id.clone()),
+    };
+    let complete: BTreeSet<_> =
+        tasks.iter().filter(|t| state_of(t) == TaskState::Complete).map(|t| place(t)).collect();
+    let alive: Vec<&&Task> = tasks
+        .iter()
+        .filter(|t| t.desired_state() <= TaskState::Complete && state_of(t) < TaskState::Complete)
+        .collect();
+    let slots: BTreeSet<_> = tasks.iter().map(|t| place(t)).collect();
+    let want = total.unwrap_or_else(|| (observed.desired)().max(slots.len() as u64));
+    let done = complete.len() as u64;
+    let active = alive.iter().filter(|t| state_of(t) == TaskState::Running).count();
+    let shown = |task: &&&Task| SlotProgress {
+        label: match (task.slot, total) {
+            (_, None) => node_name(observed, &task.node_id),
+            (slot, Some(total)) => format!("{}/{total}", slot.saturating_add(1)),
+        },
+        state: Some(state_of(task)),
+        trouble: task.status.as_ref().map(|s| s.err.clone()).unwrap_or_default(),
+    };
+    let mut shown: Vec<SlotProgress> = alive.iter().map(shown).collect();
+    shown.sort_by(|a, b| a.label.cmp(&b.label));
+    let failed = trouble(&tasks);
+    let mut failures: BTreeMap<_, Vec<&Task>> = BTreeMap::new();
+    for task in tasks.iter().filter(|t| has_failed(t) && !complete.contains(&place(t))) {
+        failures.entry(place(task)).or_default().push(task);
+    }
+    // The successor of a failed task has no error of its own.
+    if let Some(slot) = shown.first_mut().filter(|slot| slot.trouble.is_empty()) {
+        slot.trouble = failures.values().next().map(|tasks| trouble(tasks)).unwrap_or_default();
+    }
+    let convergence = if done >= want && alive.is_empty() && (total.is_some() || want > 0) {
+        Convergence::Converged { verify: Duration::ZERO }
+    } else if total.is_none() && want == 0 {
+        Convergence::Stuck("no node is suitable for the job".into())
+    } else if alive.is_empty() && !failed.is_empty() {
+        Convergence::Stuck(format!("the job is incomplete and has no tasks left to run: {failed}"))
+    } else {
+        Convergence::Pending
+    };
+    Progress {
+        headline: format!("{done} out of {want} complete, {active} running"),
+        slots: shown,
+        convergence,
+        has_started: done > 0 || tasks.iter().any(|t| state_of(t) >= TaskState::Starting),
+        has_no_nodes: false,
+        failures: failures.values().map(Vec::len).max().unwrap_or(0),
+        wanted: want,
+        running: active as u64,
+        completed: done,
+    }
+}
+
+/// Combines what was counted with the status of the update.
+fn with_update_status(
+    counted: Progress,
+    service: &Service,
+    spec: &ServiceSpec,
+    operation: Operation,
+) -> Progress {
+    let Progress { headline, convergence, .. } = counted;
+    let status = service.update_status.clone().unwrap_or_default();
+    let is_job = matches!(spec.mode, Some(Mode::ReplicatedJob(_) | Mode::GlobalJob(_)));
+    let rolls_back = matches!(
+        status.state(),
+        UpdateState::RollbackStarted | UpdateState::RollbackPaused | UpdateState::RollbackCompleted
+    );
+    let headline = match (is_job, rolls_back) {
+        (true, _) => format!("job progress: {headline}"),
+        (false, true) => format!("overall progress: rolling back update: {headline}"),
+        (false, false) => format!("overall progress: {headline}"),
+    };
+    let failed = |what: &str| Convergence::Failed(format!("{what}: {}", status.message));
+    let converged = matches!(convergence, Convergence::Converged { .. });
+    let convergence = match status.state() {
+        UpdateState::Paused => failed("update paused"),
+        UpdateState::RollbackPaused => failed("rollback paused"),
+        UpdateState::RollbackCompleted if operation == Operation::Update => {
+            failed("service rolled back")
+        }
+        UpdateState::Updating | UpdateState::RollbackStarted => Convergence::Pending,
+        // The managers have watched the tasks already.
+        UpdateState::Completed | UpdateState::RollbackCompleted => convergence,
+        UpdateState::Unknown if converged && !is_job => {
+            Convergence::Converged { verify: monitor(spec.update.as_ref()) }
+        }
+        UpdateState::Unknown => convergence,
+    };
+    Progress { headline, convergence, ..counted }
+}
+
+/// How long new tasks are watched for failures.
+pub(crate) fn monitor(config: Option<&UpdateConfig>) -> Duration {
+    let given = config.and_then(|c| c.monitor).and_then(|m| Duration::try_from(m).ok());
+    given.filter(|m| !m.is_zero()).unwrap_or(MONITOR)
+}
+
+fn state_of(task: &Task) -> TaskState {
+    task.status.as_ref().map(|s| s.state()).unwrap_or_default()
+}
+
+fn created(task: &Task) -> (i64, i32) {
+    let at = task.meta.as_ref().and_then(|m| m.created_at).unwrap_or_default();
+    (at.seconds, at.nanos)
+}
+
+fn has_failed(task: &Task) -> bool {
+    matches!(state_of(task), TaskState::Failed | TaskState::Rejected)
+}
+
+/// The task is to run, and has not ended.
+fn is_wanted(task: &Task) -> bool {
+    task.desired_state() <= TaskState::Running && state_of(task) <= TaskState::Running
+}
+
+/// The task is what the service asks for now. A change of where tasks may run leaves those alone that may stay.
+fn is_current(task: &Task, service: &Service, spec: &ServiceSpec) -> bool {
+    if task.spec_version.is_some() && task.spec_version == service.spec_version {
+        return true;
+    }
+    let endpoint = task.endpoint.as_ref().and_then(|endpoint| endpoint.spec.as_ref());
+    endpoint == spec.endpoint.as_ref() && compared(&task.spec) == compared(&spec.task)
+}
+
+fn compared(spec: &Option<Interned<TaskSpec>>) -> Interned<TaskSpec> {
+    let mut spec = spec.clone().unwrap_or_default();
+    if let Some(placement) = &mut spec.placement {
+        placement.constraints.clear();
+    }
+    if let Some(Runtime::Container(container)) = &mut spec.runtime {
+        container.pull_options = None;
+    }
+    spec
+}
+
+/// What went wrong last: what a task waits for, or how the last one that failed ended.
+fn trouble(tasks: &[&Task]) -> String {
+    let text = |task: &&&Task| task.status.as_ref().is_some_and(|s| !s.err.is_empty());
+    let newest = tasks.iter().filter(text).max_by_key(|task| (is_wanted(task), created(task)));
+    newest.and_then(|task| task.status.as_ref()).map(|s| s.err.clone()).unwrap_or_default()
+}
+
+fn is_down(node: Option<&Node>) -> bool {
+    let state = |status: &NodeStatus| status.state();
+    node.and_then(|n| n.status.as_ref()).is_some_and(|s| state(s) == node_status::State::Down)
+}
+
+fn node_name(observed: &Observed<'_>, id: &str) -> String {
+    let hostname = (observed.node)(id).and_then(|n| n.description.as_ref()).map(|d| &d.hostname);
+    hostname.filter(|name| !name.is_empty()).map_or_else(|| id.to_owned(), String::clone)
+}
+
+#[cfg(test)]
+mod tests;

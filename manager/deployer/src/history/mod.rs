@@ -1,0 +1,274 @@
+//! The deployments of a stack: typed objects, and what older command lines have stored in configs.
+
+pub(crate) mod configs;
+mod packed;
+
+use std::{cell::OnceCell, collections::BTreeSet};
+
+use skep_proto::{
+    skep::{Deployment, DeploymentPart, DeploymentState, StackContent},
+    swarmkit::{Config, Service},
+};
+use skep_resources::{ReadError, Typed as _, deployment::part_key};
+use skep_store::Tables;
+
+use self::configs::Configs;
+pub(crate) use self::packed::Packed;
+pub use self::{configs::is_copy, packed::CONTENT_BYTES_MAX};
+use crate::{
+    Refused, Write,
+    compare::has_spec,
+    content::indexes,
+    payload::StoredPayload,
+    swarm::{name_of, of_stack, stack_of},
+};
+
+/// How many deployments of a stack are kept, besides older ones that a rollback may need.
+pub const DEPLOYMENTS_MAX: usize = 10;
+
+/// A deployment in the history.
+pub struct Record {
+    pub deployment: Deployment,
+    /// Whether it is stored as a typed object. If not, an older command line has made it.
+    pub is_typed: bool,
+    /// Its configs.
+    configs: Vec<StoredPayload>,
+    /// Set if the content is not in parts of its own yet.
+    unstored: Option<Packed>,
+    content: OnceCell<Option<StackContent>>,
+}
+
+/// The deployments of a stack.
+pub struct History {
+    /// The newest first.
+    pub records: Vec<Record>,
+    /// Deployments of a stack that was removed or cleared by a tool that knows only the configs.
+    stale: Vec<Record>,
+    /// Configs of deployments that were not stored completely.
+    incomplete: Vec<StoredPayload>,
+}
+
+/// The word for a state, as `skep stack history` prints it.
+pub fn state_word(state: DeploymentState) -> &'static str {
+    match state {
+        DeploymentState::Queued => "queued",
+        DeploymentState::Started => "started",
+        DeploymentState::Complete => "complete",
+        DeploymentState::Failed => "failed",
+        DeploymentState::Cancelled => "cancelled",
+        DeploymentState::Detached => "detached",
+    }
+}
+
+/// Whether a deployment is queued or running.
+pub fn is_unfinished(deployment: &Deployment) -> bool {
+    matches!(deployment.state(), DeploymentState::Queued | DeploymentState::Started)
+}
+
+/// The typed deployments of a stack, the oldest first. Damaged ones are skipped, so that they do not block the stack.
+pub(crate) fn deployments(tables: &Tables, stack: &str) -> Result<Vec<Deployment>, ReadError> {
+    let found = skep_resources::list::<Deployment>(tables, &[stack]);
+    let found = found.filter(|found| !matches!(found, Err(ReadError::Damaged(_))));
+    let mut deployments = found.collect::<Result<Vec<_>, _>>()?;
+    deployments.sort_by_key(|deployment| deployment.number);
+    Ok(deployments)
+}
+
+/// Whether the services of a stack and the copies of its deployments were removed.
+pub(crate) fn is_removed(tables: &Tables, stack: &str, deployments: &[Deployment]) -> bool {
+    deployments.iter().any(|deployment| deployment.has_copy)
+        && deployments.iter().all(|deployment| configs::first(tables, deployment).is_none())
+        && !tables.all::<Service>().any(|service| stack_of(&**service) == Some(stack))
+}
+
+impl Record {
+    /// A deployment of this content that is not stored yet.
+    pub(crate) fn new(deployment: Deployment, content: StackContent) -> Record {
+        Record::of_packed(deployment, Packed::new(&content), content)
+    }
+
+    fn of_packed(mut deployment: Deployment, packed: Packed, content: StackContent) -> Record {
+        deployment.content_digest = packed.digest();
+        deployment.content_parts = packed.0.len() as u32;
+        deployment.services = content.services.len() as u32;
+        let content = OnceCell::from(Some(content));
+        Record { deployment, is_typed: false, configs: Vec::new(), unstored: Some(packed), content }
+    }
+
+    fn stored(deployment: Deployment) -> Record {
+        Record {
+            deployment,
+            is_typed: true,
+            configs: Vec::new(),
+            unstored: None,
+            content: OnceCell::new(),
+        }
+    }
+
+    /// Whether a controller has yet to finish it.
+    pub fn is_active(&self) -> bool {
+        self.is_typed && is_unfinished(&self.deployment)
+    }
+
+    /// Whether it has yet to be stored as a typed object. An older command line may still be running one that has only started.
+    pub(crate) fn can_migrate(&self) -> bool {
+        !self.is_typed && !is_unfinished(&self.deployment)
+    }
+
+    /// Its content. `None` if that is missing or damaged.
+    pub fn content(&self, tables: &Tables) -> Option<&StackContent> {
+        self.content.get_or_init(|| self.packed(tables)?.unpack()).as_ref()
+    }
+
+    pub(crate) fn packed(&self, tables: &Tables) -> Option<Packed> {
+        self.unstored.clone().or_else(|| Packed::read(tables, &self.deployment))
+    }
+
+    /// Whether the stack has exactly the services of this deployment.
+    pub(crate) fn is_live(&self, tables: &Tables) -> bool {
+        let live = of_stack::<Service>(tables, &self.deployment.stack);
+        let is_same_size = live.len() == self.deployment.services as usize;
+        let Some(content) = is_same_size.then(|| self.content(tables)).flatten() else {
+            return false;
+        };
+        let indexes = indexes(&content.services);
+        live.into_iter().all(|service| {
+            let wanted = indexes.get(name_of(&**service)).map(|index| &content.services[*index]);
+            let wanted = wanted.and_then(|wanted| wanted.spec.as_ref());
+            wanted.is_some_and(|wanted| has_spec(tables, service, wanted))
+        })
+    }
+
+    /// Stores it as a typed object. `known` has the digests of content that earlier writes of the same list store.
+    pub(crate) fn writes(
+        &self,
+        tables: &Tables,
+        known: &mut BTreeSet<String>,
+    ) -> Result<Vec<Write>, ReadError> {
+        let mut writes = Vec::new();
+        if let Some(packed) = &self.unstored
+            && known.insert(self.deployment.content_digest.clone())
+        {
+            writes = packed.writes(tables, &self.deployment)?;
+        }
+        writes.push(Write::Resource(skep_resources::put(tables, &self.deployment)?));
+        Ok(writes)
+    }
+}
+
+impl History {
+    /// Reads the deployments of a stack.
+    pub fn read(tables: &Tables, stack: &str) -> Result<History, Refused> {
+        let typed = deployments(tables, stack)?;
+        let mut history =
+            History { records: Vec::new(), stale: Vec::new(), incomplete: Vec::new() };
+        let records = match is_removed(tables, stack, &typed) {
+            true => &mut history.stale,
+            false => &mut history.records,
+        };
+        records.extend(typed.into_iter().map(Record::stored));
+        let configs = of_stack::<Config>(tables, stack).into_iter();
+        let mut older = Vec::new();
+        for (number, group) in Configs::group(configs.map(|config| Config::clone(config).into())) {
+            let packed = group.packed();
+            let digest = packed.as_ref().map(Packed::digest);
+            let original = history.records.iter_mut().find(|record| {
+                record.deployment.number == number
+                    && digest
+                        .as_ref()
+                        .is_none_or(|digest| *digest == record.deployment.content_digest)
+            });
+            if let Some(record) = original {
+                // An older command line may have deployed the same content again.
+                record.deployment.has_worked |= group.state() == DeploymentState::Complete;
+                record.configs = group.0;
+            } else if let Some((content, packed)) = packed.and_then(|p| Some((p.unpack()?, p))) {
+                let record = Record::of_packed(group.deployment(stack, number), packed, content);
+                older.push(Record { configs: group.0, ..record });
+            } else {
+                history.incomplete.extend(group.0);
+            }
+        }
+        history.add_older(older);
+        history.records.sort_by_key(|record| std::cmp::Reverse(record.deployment.number));
+        Ok(history)
+    }
+
+    /// Adds the deployments of older command lines. If their numbers do not continue ours, the copies were removed, and the
+    /// history has begun again.
+    fn add_older(&mut self, older: Vec<Record>) {
+        let Some(first) = older.iter().map(|record| record.deployment.number).min() else { return };
+        let is_cleared = |record: &Record| {
+            record.deployment.has_copy
+                && record.configs.is_empty()
+                && !record.is_active()
+                && record.deployment.number >= first
+        };
+        self.stale.extend(self.records.extract_if(.., |record| is_cleared(record)));
+        for record in older {
+            let number = record.deployment.number;
+            match self.records.iter().any(|own| own.deployment.number == number) {
+                true => self.incomplete.extend(record.configs),
+                false => self.records.push(record),
+            }
+        }
+    }
+
+    /// The deployment that a rollback returns to: the last one that worked, unless it is the newest and the stack still has
+    /// its services. Then the one before it that was different.
+    pub fn rollback_target(&self, tables: &Tables) -> Option<&Record> {
+        let mut worked = self.records.iter().filter(|record| record.deployment.has_worked);
+        let newest = self.records.first()?;
+        match newest.deployment.has_worked {
+            true => worked.find(|record| !record.is_live(tables)),
+            false => worked.next(),
+        }
+    }
+
+    /// Takes the deployments that are not kept out of the history. The last two different ones that worked always stay.
+    pub(crate) fn take_oldest(&mut self) -> Vec<Record> {
+        let mut good = BTreeSet::new();
+        let mut count = 0;
+        let is_dropped = |record: &mut Record| {
+            let Deployment { has_worked, content_digest, .. } = &record.deployment;
+            let is_needed = *has_worked && good.len() < 2 && good.insert(content_digest.clone());
+            count += 1;
+            count > DEPLOYMENTS_MAX && !is_needed && !record.is_active()
+        };
+        self.records.extract_if(.., is_dropped).collect()
+    }
+
+    /// Removes `dropped`, which were taken out of the history, with the parts that no other deployment has.
+    pub(crate) fn removals(&self, tables: &Tables, dropped: &[Record]) -> Vec<Write> {
+        let mut seen: BTreeSet<&str> =
+            self.records.iter().map(|record| record.deployment.content_digest.as_str()).collect();
+        let mut writes = Vec::new();
+        for Record { deployment, configs, is_typed, .. } in dropped {
+            writes.extend(
+                configs.iter().cloned().map(|config| Write::RemovePayload(config).optional()),
+            );
+            if !is_typed {
+                continue;
+            }
+            let Deployment { stack, content_digest, content_parts, .. } = deployment;
+            let mut objects = vec![skep_resources::remove::<Deployment>(tables, &deployment.key())];
+            if seen.insert(content_digest) {
+                let keys = (0..*content_parts).map(|index| part_key(stack, content_digest, index));
+                objects
+                    .extend(keys.map(|key| skep_resources::remove::<DeploymentPart>(tables, &key)));
+            }
+            writes.extend(objects.into_iter().flatten().map(Write::Resource));
+        }
+        writes
+    }
+
+    /// Removes the deployments that do not belong to the history any more. Nothing else may be written with these.
+    pub(crate) fn stale_removals(&self, tables: &Tables) -> Vec<Write> {
+        self.removals(tables, &self.stale)
+    }
+
+    /// Removes the configs that belong to no deployment.
+    pub(crate) fn incomplete_removals(&self) -> impl Iterator<Item = Write> {
+        self.incomplete.iter().cloned().map(|config| Write::RemovePayload(config).optional())
+    }
+}

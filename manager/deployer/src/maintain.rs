@@ -1,0 +1,83 @@
+//! Changes of a stack's history outside of a rollout.
+
+use std::collections::BTreeSet;
+
+use skep_proto::{
+    prost_types::Timestamp,
+    skep::{Deployment, DeploymentPart, DeploymentState},
+};
+use skep_resources::Typed as _;
+use skep_store::Tables;
+
+use crate::{
+    Refused, Write,
+    cleanup::Unused,
+    history::{History, Packed, Record, configs, deployments, is_unfinished},
+    plan::queue::live_content,
+    rollout::finished,
+};
+
+/// Cancels the unfinished deployments of a stack. Returns their numbers, and the writes.
+pub fn cancel(
+    tables: &Tables,
+    stack: &str,
+    now: Timestamp,
+) -> Result<(Vec<u64>, Vec<Write>), Refused> {
+    let (mut numbers, mut writes) = (Vec::new(), Vec::new());
+    // The queued ones first, or the next would start.
+    for mut deployment in deployments(tables, stack)?.into_iter().filter(is_unfinished).rev() {
+        finished(&mut deployment, DeploymentState::Cancelled, "it was cancelled".into(), now);
+        numbers.insert(0, deployment.number);
+        writes.push(Write::Resource(skep_resources::put(tables, &deployment)?));
+        writes.extend(
+            Packed::read(tables, &deployment)
+                .and_then(|packed| configs::relabel(tables, &deployment, &packed)),
+        );
+    }
+    Ok((numbers, writes))
+}
+
+/// Removes the finished deployments of a stack, and the secrets and configs that only they use.
+pub fn clear(tables: &Tables, stack: &str) -> Result<Vec<Write>, Refused> {
+    let mut history = History::read(tables, stack)?;
+    let content = live_content(tables, stack, history.records.first());
+    let dropped: Vec<Record> =
+        history.records.extract_if(.., |record| !record.is_active()).collect();
+    let mut writes = history.stale_removals(tables);
+    writes.extend(history.removals(tables, &dropped));
+    writes.extend(history.incomplete_removals());
+    let unused = Unused::find(tables, stack, &history, &content, &[], true);
+    writes.extend(Unused { networks: Vec::new(), ..unused }.removals());
+    Ok(writes)
+}
+
+/// Removes the deployments of a stack that a tool has removed or cleared which knows only the configs.
+pub fn remove_stale(tables: &Tables, stack: &str) -> Result<Vec<Write>, Refused> {
+    Ok(History::read(tables, stack)?.stale_removals(tables))
+}
+
+/// Stores the deployments that older command lines have made as typed objects. Stale ones must have been removed.
+pub fn migrate(tables: &Tables, stack: &str) -> Result<Vec<Write>, Refused> {
+    let (mut writes, mut known) = (Vec::new(), BTreeSet::new());
+    for record in History::read(tables, stack)?.records.iter().filter(|record| record.can_migrate())
+    {
+        writes.extend(record.writes(tables, &mut known)?);
+    }
+    Ok(writes)
+}
+
+/// Removes content that belongs to no deployment: a leader can fail between two writes of a large one.
+pub fn remove_unused_parts(tables: &Tables) -> Vec<Write> {
+    let all: Result<Vec<Deployment>, _> = skep_resources::list(tables, &[]).collect();
+    // A deployment that cannot be read may need any part.
+    let Ok(all) = all else { return Vec::new() };
+    let used: BTreeSet<(&str, &str)> =
+        all.iter().map(|d| (d.stack.as_str(), d.content_digest.as_str())).collect();
+    let parts = skep_resources::list::<DeploymentPart>(tables, &[]).flatten();
+    let unused =
+        parts.filter(|part| !used.contains(&(part.stack.as_str(), part.content_digest.as_str())));
+    unused
+        .filter_map(|part| skep_resources::remove::<DeploymentPart>(tables, &part.key()))
+        .map(Write::Resource)
+        .collect()
+}

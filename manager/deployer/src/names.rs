@@ -1,0 +1,67 @@
+//! Names and labels of a stack's objects.
+
+use std::collections::BTreeMap;
+
+use aws_lc_rs::digest::{SHA256, digest};
+
+use crate::payload::Payload;
+
+/// Names the stack of an object. Docker's clients have the same.
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// The name that a secret or config has in the file, where its own one ends in a digest.
+pub const FILE_NAME_LABEL: &str = "skep.stack.name";
+
+/// The prefix of the labels that deployments add to those of the file.
+const OWN_LABELS: &str = "skep.stack.";
+/// The longest name that secrets and configs can have.
+const NAME_LEN_MAX: usize = 64;
+/// Digits of a digest in a name.
+pub const DIGEST_LEN: usize = 8;
+
+/// A name with something behind it. The end of a long name becomes a digest of the whole.
+pub fn with_suffix(name: &str, suffix: &str) -> String {
+    let room = NAME_LEN_MAX.saturating_sub(suffix.len());
+    if name.len() <= room {
+        return format!("{name}{suffix}");
+    }
+    let digest = short_digest(name.as_bytes());
+    let kept = room.saturating_sub(digest.len() + 1);
+    let end = (0..=kept).rev().find(|end| name.is_char_boundary(*end)).unwrap_or(0);
+    format!("{}-{digest}{suffix}", &name[..end])
+}
+
+/// The first digits of the SHA-256 of `data`.
+pub fn short_digest(data: &[u8]) -> String {
+    hex(&digest(&SHA256, data).as_ref()[..DIGEST_LEN / 2])
+}
+
+/// Bytes in hexadecimal digits.
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// The name that a stored secret or config has in the file.
+pub fn file_name_of(payload: &Payload) -> &str {
+    payload.labels.get(FILE_NAME_LABEL).unwrap_or(&payload.name)
+}
+
+/// The labels that come from the file.
+pub fn labels_of_file(labels: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let of_file = |(key, _): &(&String, &String)| !key.starts_with(OWN_LABELS);
+    labels.iter().filter(of_file).map(|(key, value)| (key.clone(), value.clone())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_name_stays_unique_and_short_enough() {
+        assert_eq!(with_suffix("shop_key", "-1f2e3d4c"), "shop_key-1f2e3d4c");
+        let (one, two) = ("a".repeat(63) + "1", "a".repeat(63) + "2");
+        let names = [&one, &two].map(|name| with_suffix(name, "-1f2e3d4c"));
+        assert_ne!(names[0], names[1]);
+        assert!(names.iter().all(|name| name.len() == NAME_LEN_MAX && name.ends_with("-1f2e3d4c")));
+        assert_eq!(with_suffix(&one, ""), one);
+    }
+}

@@ -1,0 +1,360 @@
+//! What a request changes in a stack. A dry run shows this plan, and a deployment begins with its writes.
+
+pub(crate) mod check;
+mod local_data;
+mod networks;
+pub(crate) mod queue;
+mod versions;
+
+use std::collections::{BTreeMap, HashMap};
+
+use prost::Message as _;
+use rand::RngCore;
+use skep_proto::{
+    prost_types::Timestamp,
+    skep::{
+        ChangeAction, Deployment, DeploymentPlan, DeploymentRequest, NetworkChange,
+        RegistryCredentials, ServiceChange, StackContent, StackFile, StackService,
+        deployment_request::Source,
+    },
+    swarmkit::ServiceSpec,
+};
+use skep_store::Tables;
+
+use self::{
+    check::check,
+    versions::{Stored, Version},
+};
+use crate::{
+    Refused, Swarm, Write,
+    cleanup::Unused,
+    compare::{action, keep_what_files_lack, take_credentials, written_spec},
+    content::{indexes, name, start_order},
+    history::{CONTENT_BYTES_MAX, History, Record},
+    names::STACK_LABEL,
+    payload::{Kind, Payload},
+    references::{Lookup, Target, by_id, rename},
+    swarm::name_of,
+};
+
+/// The longest name of a service. That of its stack is a part of it.
+const STACK_NAME_MAX: usize = 63;
+
+/// A planned deployment.
+pub struct Plan {
+    /// What it changes.
+    pub changes: DeploymentPlan,
+    /// Creates its networks, secrets and configs, and queues it; no service changes by these. They require that the writes of
+    /// [`remove_stale`](crate::remove_stale) were made before the plan.
+    pub writes: Vec<Write>,
+    new_objects: NewObjects,
+}
+
+/// Placeholders for the IDs of the objects that a deployment creates.
+#[derive(Default)]
+struct NewObjects(HashMap<(Target, String), String>);
+
+/// The objects of the swarm as they are once the plan is written.
+struct Planned<'p>(&'p Tables, &'p NewObjects);
+
+impl Lookup for Planned<'_> {
+    fn id(&self, target: Target, name: &str) -> Option<&str> {
+        let new = || self.1.0.get(&(target, name.to_owned())).map(String::as_str);
+        self.0.id(target, name).or_else(new)
+    }
+
+    fn name(&self, target: Target, id: &str) -> Option<&str> {
+        self.0.name(target, id)
+    }
+}
+
+impl NewObjects {
+    fn add(&mut self, target: Target, name: &str) {
+        let id = format!("planned{}", self.0.len());
+        self.0.insert((target, name.to_owned()), id);
+    }
+}
+
+impl Plan {
+    /// A spec of the plan as managers would get it, for validation. Objects that do not exist yet have placeholder IDs.
+    pub fn with_ids(&self, tables: &Tables, spec: &ServiceSpec) -> Result<ServiceSpec, Refused> {
+        by_id(spec, &Planned(tables, &self.new_objects))
+    }
+}
+
+/// Checks a request against the swarm, and compares it with the stack. `rng` gives the salts of new secrets.
+pub fn plan(
+    swarm: Swarm<'_>,
+    request: DeploymentRequest,
+    now: Timestamp,
+    rng: &mut dyn RngCore,
+) -> Result<Plan, Refused> {
+    let DeploymentRequest { stack, source, mut prune, progress_deadline } = request;
+    if stack.is_empty() || stack.len() > STACK_NAME_MAX {
+        return Err(Refused(format!(
+            "the name of a stack must have 1 to {STACK_NAME_MAX} characters"
+        )));
+    }
+    let tables = swarm.tables;
+    let mut history = History::read(tables, &stack)?;
+    let mut changes = DeploymentPlan::default();
+    let (mut content, versions, origin) = match source {
+        Some(Source::File(file)) => {
+            let (content, versions) = from_file(tables, &stack, file, rng)?;
+            (content, versions, "file".to_owned())
+        }
+        Some(Source::RollbackTo(number)) => {
+            let (number, content) = from_history(tables, &stack, &history, number)?;
+            (prune, changes.rollback_to) = (true, number);
+            (content, Vec::new(), format!("rollback to {number}"))
+        }
+        None => {
+            return Err(Refused(
+                "the request has neither a file nor a deployment to return to".into(),
+            ));
+        }
+    };
+    start_order(&content.services)?;
+    changes.networks = networks::changes(tables, &content.networks)?;
+    let (mut writes, new_objects) = plan_objects(&versions, &mut changes);
+    let checked =
+        check(swarm, &stack, content.services.iter(), &Planned(tables, &new_objects), prune)?;
+    let others: Vec<_> = checked.others.into_iter().cloned().collect();
+
+    if changes.rollback_to == 0 {
+        continue_from_unfinished(tables, &history, &mut content.services);
+    }
+    let credentials = plan_services(swarm, &mut content.services, &mut changes);
+    changes.warnings.extend(local_data::warning(swarm, &changes.services));
+    let mut left = Vec::new();
+    for service in others {
+        let name = name_of(&*service).to_owned();
+        if prune {
+            changes.services.push(ServiceChange {
+                action: ChangeAction::Remove.into(),
+                name,
+                old: None,
+                new: None,
+            });
+            continue;
+        }
+        let mut spec = written_spec(tables, &service);
+        take_credentials(&mut spec);
+        left.push(content.services.len() as u32);
+        content.services.push(StackService { spec: Some(spec), after: Vec::new() });
+        changes.services.push(ServiceChange { name: name.clone(), ..ServiceChange::default() });
+        changes.left.push(name);
+    }
+    if content.encoded_len() > CONTENT_BYTES_MAX {
+        return Err(Refused(format!(
+            "the stack takes more than {} MiB; split it",
+            CONTENT_BYTES_MAX >> 20
+        )));
+    }
+
+    let deployment = Deployment {
+        stack: stack.clone(),
+        origin,
+        created_at: Some(now),
+        submitted_at: Some(now),
+        prune,
+        progress_deadline,
+        left,
+        credentials,
+        ..Deployment::default()
+    };
+    let options = queue::Options {
+        cancels: changes.rollback_to != 0,
+        changes_services: changes
+            .services
+            .iter()
+            .any(|change| change.action() != ChangeAction::Keep),
+    };
+
+    writes.extend(queue::queue(
+        swarm,
+        &mut history,
+        Record::new(deployment, content),
+        options,
+        now,
+    )?);
+    changes.deployment =
+        Some(Deployment { credentials: Vec::new(), ..history.records[0].deployment.clone() });
+    let earlier = history.records[1..].iter().find(|record| record.is_active());
+    changes.waits_for = earlier.map_or(0, |record| record.deployment.number);
+    plan_removals(tables, &mut history, &versions, &mut changes);
+    Ok(Plan { changes, writes, new_objects })
+}
+
+/// The content of a file, whose services refer to the present versions of its secrets and configs.
+fn from_file(
+    tables: &Tables,
+    stack: &str,
+    file: StackFile,
+    rng: &mut dyn RngCore,
+) -> Result<(StackContent, Vec<Version>), Refused> {
+    let StackFile { networks, mut services, secrets, configs } = file;
+    let stored = Stored::read(tables);
+    let payloads =
+        secrets.into_iter().map(Payload::from).chain(configs.into_iter().map(Payload::from));
+    let mut versions = Vec::new();
+    let mut seen: HashMap<(Kind, String), Payload> = HashMap::new();
+    for payload in payloads {
+        // Two keys of a file can have one `name`.
+        match seen.insert((payload.kind, payload.name.to_lowercase()), payload.clone()) {
+            None => versions.push(stored.version(stack, payload, rng)),
+            Some(other) if other == payload => {}
+            Some(_) => {
+                let (noun, name) = (payload.kind.noun(), payload.name);
+                return Err(Refused(format!(
+                    "two different {noun}s have the name {name}; rename one of them"
+                )));
+            }
+        }
+    }
+    let of_kind = |kind: Kind| versions.iter().filter(move |version| version.payload.kind == kind);
+    let renamed =
+        |kind| of_kind(kind).map(|v| (v.file_name.clone(), v.payload.name.clone())).collect();
+    let (secrets, configs) = (renamed(Kind::Secret), renamed(Kind::Config));
+    for service in &mut services {
+        let spec = service.spec.get_or_insert_default();
+        spec.annotations
+            .get_or_insert_default()
+            .labels
+            .insert(STACK_LABEL.to_owned(), stack.to_owned());
+        rename(spec, &secrets, &configs);
+    }
+    let names = |kind| of_kind(kind).map(|version| version.payload.name.clone()).collect();
+    let (secrets, configs) = (names(Kind::Secret), names(Kind::Config));
+    Ok((StackContent { networks, services, secrets, configs }, versions))
+}
+
+/// The number and the content of the deployment that a rollback returns to.
+fn from_history(
+    tables: &Tables,
+    stack: &str,
+    history: &History,
+    number: u64,
+) -> Result<(u64, StackContent), Refused> {
+    if history.records.is_empty() {
+        return Err(Refused(format!(
+            "stack {stack} has no history; only 'skep stack deploy' records deployments"
+        )));
+    }
+    let see = format!("see 'skep stack history {stack}'");
+    let record = match number {
+        0 => history.rollback_target(tables).ok_or_else(|| {
+            Refused(format!(
+                "stack {stack} has no earlier deployment that worked and was different; {see}"
+            ))
+        })?,
+        number => (history.records.iter().find(|record| record.deployment.number == number))
+            .ok_or_else(|| {
+                Refused(format!(
+                    "deployment {number} of stack {stack} is not in its history; {see}"
+                ))
+            })?,
+    };
+    let number = record.deployment.number;
+    let damaged = || {
+        Refused(format!(
+            "deployment {number} of stack {stack} is damaged; choose another one with --to"
+        ))
+    };
+    Ok((number, record.content(tables).ok_or_else(damaged)?.clone()))
+}
+
+/// The writes for networks, secrets and configs.
+fn plan_objects(versions: &[Version], changes: &mut DeploymentPlan) -> (Vec<Write>, NewObjects) {
+    let (mut writes, mut new_objects) = (Vec::new(), NewObjects::default());
+    let created = changes.networks.iter().filter(|change| change.action() == ChangeAction::Create);
+    for spec in created.filter_map(|change| change.new.as_ref()) {
+        new_objects.add(Target::Network, networks::name(spec));
+        writes.push(Write::CreateNetwork(spec.clone()));
+    }
+    for version in versions {
+        if version.is_unverified {
+            changes.warnings.push(format!(
+                "secret {} was not compared with the file, which this daemon can do only in a real deployment",
+                version.payload.name
+            ));
+        }
+        let Some(write) = version.write() else { continue };
+        if version.is_new() {
+            let target =
+                if version.payload.kind == Kind::Secret { Target::Secret } else { Target::Config };
+            new_objects.add(target, &version.payload.name);
+        }
+        changes.payloads.push(version.change());
+        writes.push(write);
+    }
+    (writes, new_objects)
+}
+
+/// An image that was not looked up keeps the digest that its service will have when the deployments before this one have ended.
+fn continue_from_unfinished(tables: &Tables, history: &History, services: &mut [StackService]) {
+    let unfinished = history.records.iter().find(|record| record.is_active());
+    let Some(earlier) = unfinished.and_then(|record| record.content(tables)) else { return };
+    let indexes = indexes(&earlier.services);
+    for spec in services.iter_mut().filter_map(|service| service.spec.as_mut()) {
+        let index = indexes.get(name(Some(spec)));
+        if let Some(earlier) = index.and_then(|index| earlier.services[*index].spec.as_ref()) {
+            keep_what_files_lack(spec, earlier);
+        }
+    }
+}
+
+/// Compares the services, and completes their specs. Takes the credentials out of them, which are not kept in the history.
+fn plan_services(
+    swarm: Swarm<'_>,
+    services: &mut [StackService],
+    changes: &mut DeploymentPlan,
+) -> Vec<RegistryCredentials> {
+    let mut credentials: BTreeMap<String, Vec<u32>> = BTreeMap::new();
+    for (index, service) in (0..).zip(services) {
+        let spec = service.spec.get_or_insert_default();
+        let live = swarm.service(name(Some(spec))).map(|live| &**live);
+        let action = action(swarm, spec, live);
+        if let Some(options) = take_credentials(spec) {
+            credentials.entry(options.registry_auth).or_default().push(index);
+        }
+        let mut change = ServiceChange {
+            action: action.into(),
+            name: name(Some(spec)).to_owned(),
+            old: None,
+            new: None,
+        };
+        if action != ChangeAction::Keep {
+            change.old = live.map(|live| written_spec(swarm.tables, live));
+            change.old.as_mut().and_then(take_credentials);
+            change.new = Some(spec.clone());
+        }
+        changes.services.push(change);
+    }
+    let entry = |(registry_auth, services)| RegistryCredentials { registry_auth, services };
+    credentials.into_iter().map(entry).collect()
+}
+
+/// Lists what is removed when the first deployment of the history succeeds.
+fn plan_removals(
+    tables: &Tables,
+    history: &mut History,
+    versions: &[Version],
+    changes: &mut DeploymentPlan,
+) {
+    history.records[0].deployment.has_worked = true;
+    history.take_oldest();
+    let record = &history.records[0];
+    let Some(content) = record.content(tables) else { return };
+    let created: Vec<&Payload> = versions.iter().map(|version| &version.payload).collect();
+    let Deployment { stack, prune, .. } = &record.deployment;
+    let unused = Unused::find(tables, stack, history, content, &created, *prune);
+    changes
+        .payloads
+        .extend(unused.payloads.iter().map(|stored| versions::removal(&stored.payload)));
+    changes.networks.extend(unused.networks.iter().map(|network| NetworkChange {
+        action: ChangeAction::Remove.into(),
+        old: network.spec.clone(),
+        new: None,
+    }));
+}

@@ -1,0 +1,185 @@
+//! Adds a planned deployment to the history of its stack.
+
+use std::collections::BTreeSet;
+
+use skep_proto::{
+    prost_types::Timestamp,
+    skep::{Deployment, DeploymentState, StackContent, StackService},
+    swarmkit::{Network, Service},
+};
+use skep_store::Tables;
+
+use crate::{
+    Refused, Swarm, Write,
+    compare::{is_working, take_credentials, written_spec},
+    content::indexes,
+    history::{DEPLOYMENTS_MAX, History, Record, configs},
+    rollout::finished,
+    swarm::{name_of, of_stack},
+};
+
+/// How the new deployment relates to the stack.
+pub struct Options {
+    /// Whether it ends the deployments before it.
+    pub cancels: bool,
+    /// Whether it changes any service.
+    pub changes_services: bool,
+}
+
+/// Makes `new` the first record of the history, and returns the writes that store the history so.
+///
+/// The same content as last time is not a new deployment: the last one continues, or runs again. So a request can be repeated.
+pub fn queue(
+    swarm: Swarm<'_>,
+    history: &mut History,
+    mut new: Record,
+    options: Options,
+    now: Timestamp,
+) -> Result<Vec<Write>, Refused> {
+    let tables = swarm.tables;
+    let stack = new.deployment.stack.clone();
+    let mut changed: BTreeSet<u64> = BTreeSet::new();
+    let mut copies = Vec::new();
+    let is_idle = !history.records.iter().any(Record::is_active);
+    if is_idle && options.changes_services {
+        if let Some(last) = history
+            .records
+            .first_mut()
+            .filter(|last| last.deployment.state() == DeploymentState::Detached)
+            && last.is_live(tables)
+        {
+            set_outcome(swarm, &mut last.deployment);
+            changed.insert(last.deployment.number);
+        }
+        if let Some(found) = changed_by_others(swarm, &stack, history, now) {
+            copies.extend(
+                found
+                    .packed(tables)
+                    .iter()
+                    .flat_map(|p| configs::copy(tables, &found.deployment, p)),
+            );
+            history.records.insert(0, found);
+        }
+    }
+    let digest = &new.deployment.content_digest;
+    let same = history.records.first().filter(|last| last.deployment.content_digest == *digest);
+    match same {
+        Some(last) if last.is_active() && last.deployment.prune == new.deployment.prune => {
+            let last = &mut history.records[0].deployment;
+            if !new.deployment.credentials.is_empty()
+                && last.credentials != new.deployment.credentials
+            {
+                last.credentials = new.deployment.credentials;
+                changed.insert(last.number);
+            }
+        }
+        Some(last) if !last.is_active() => {
+            let Deployment { number, created_at, has_worked, has_copy, .. } = last.deployment;
+            let origin = last.deployment.origin.clone();
+            new.deployment =
+                Deployment { number, created_at, has_worked, has_copy, origin, ..new.deployment };
+            history.records[0] = new;
+        }
+        _ => {
+            new.deployment.number = next_number(history);
+            history.records.insert(0, new);
+        }
+    }
+    let number = history.records[0].deployment.number;
+    let mut earlier: Vec<_> =
+        history.records[1..].iter_mut().filter(|record| record.is_active()).collect();
+    if options.cancels {
+        for record in &mut earlier {
+            let error = format!("it was cancelled by a rollback (deployment {number})");
+            finished(&mut record.deployment, DeploymentState::Cancelled, error, now);
+            copies.extend(
+                record
+                    .packed(tables)
+                    .iter()
+                    .flat_map(|p| configs::relabel(tables, &record.deployment, p)),
+            );
+            changed.insert(record.deployment.number);
+        }
+    } else if earlier.len() >= DEPLOYMENTS_MAX {
+        return Err(Refused(format!(
+            "{DEPLOYMENTS_MAX} deployments of stack {stack} are waiting already; try again later, or run 'skep stack cancel {stack}'"
+        )));
+    }
+    let (mut writes, mut known) =
+        (history.incomplete_removals().collect::<Vec<_>>(), BTreeSet::new());
+    for record in history.records.iter().rev() {
+        let is_new = record.deployment.number == number && !record.is_typed;
+        if is_new || record.can_migrate() || changed.contains(&record.deployment.number) {
+            writes.extend(record.writes(tables, &mut known)?);
+        }
+    }
+    writes.extend(copies);
+    Ok(writes)
+}
+
+fn next_number(history: &History) -> u64 {
+    history.records.first().map_or(0, |last| last.deployment.number).saturating_add(1)
+}
+
+/// Records whether the stack works now, for a deployment that no controller has watched.
+fn set_outcome(swarm: Swarm<'_>, deployment: &mut Deployment) {
+    let services = of_stack::<Service>(swarm.tables, &deployment.stack);
+    let failing = services.into_iter().find(|service| !is_working(swarm, service));
+    deployment.has_worked = failing.is_none();
+    deployment.set_state(failing.map_or(DeploymentState::Complete, |_| DeploymentState::Failed));
+    deployment.error = failing
+        .map(|service| format!("service {} was not running", name_of(&**service)))
+        .unwrap_or_default();
+}
+
+/// The stack as it is, if no deployment has made it so. It is stored before it is replaced, so that a rollback can return to it.
+fn changed_by_others(
+    swarm: Swarm<'_>,
+    stack: &str,
+    history: &History,
+    now: Timestamp,
+) -> Option<Record> {
+    let last = history.records.first();
+    // What an unfinished or failed deployment has left is not worth returning to.
+    if last.is_some_and(|last| !last.deployment.has_worked || last.is_live(swarm.tables)) {
+        return None;
+    }
+    let content = live_content(swarm.tables, stack, last);
+    if content.services.is_empty() {
+        return None;
+    }
+    let mut deployment = Deployment {
+        stack: stack.to_owned(),
+        number: next_number(history),
+        origin: "found".to_owned(),
+        created_at: Some(now),
+        finished_at: Some(now),
+        has_copy: true,
+        ..Deployment::default()
+    };
+    set_outcome(swarm, &mut deployment);
+    Some(Record::new(deployment, content))
+}
+
+/// The stack as it is, with what only the file of the `last` deployment has said.
+pub fn live_content(tables: &Tables, stack: &str, last: Option<&Record>) -> StackContent {
+    let nothing = StackContent::default();
+    let known = last.and_then(|last| last.content(tables)).unwrap_or(&nothing);
+    let indexes = indexes(&known.services);
+    let service = |service: &std::sync::Arc<Service>| {
+        let mut spec = written_spec(tables, service);
+        take_credentials(&mut spec);
+        let after =
+            indexes.get(name_of(&**service)).map(|index| known.services[*index].after.clone());
+        StackService { spec: Some(spec), after: after.unwrap_or_default() }
+    };
+    StackContent {
+        networks: of_stack::<Network>(tables, stack)
+            .into_iter()
+            .filter_map(|n| n.spec.clone())
+            .collect(),
+        services: of_stack::<Service>(tables, stack).into_iter().map(service).collect(),
+        secrets: known.secrets.clone(),
+        configs: known.configs.clone(),
+    }
+}

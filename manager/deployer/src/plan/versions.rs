@@ -1,0 +1,212 @@
+//! Under which name the swarm has a secret or config of the file, or gets it.
+//!
+//! Their content cannot be changed. What has new content becomes a new object, whose name ends in a digest.
+
+use std::{cell::OnceCell, collections::HashMap};
+
+use rand::RngCore;
+use skep_proto::{
+    skep::{ChangeAction, PayloadChange, PayloadSummary},
+    swarmkit::{Config, Secret},
+};
+use skep_store::Tables;
+
+use crate::{
+    Write,
+    fingerprint::{FINGERPRINT_LABEL, Fingerprint},
+    names::{
+        DIGEST_LEN, FILE_NAME_LABEL, STACK_LABEL, file_name_of, labels_of_file, short_digest,
+        with_suffix,
+    },
+    payload::{Kind, Payload, StoredPayload},
+};
+
+/// The secrets and configs of the swarm by their name in a file, the newest first.
+pub struct Stored(HashMap<(Kind, String), Vec<StoredPayload>>);
+
+/// What becomes of a secret or config of the file.
+pub struct Version {
+    /// Its name in the file.
+    pub file_name: String,
+    /// The object under its stored name.
+    pub payload: Payload,
+    pub action: ChangeAction,
+    /// The object that is kept or relabelled, or the newest one with other content.
+    old: Option<StoredPayload>,
+    /// Whether the stored secret has neither its data nor a fingerprint, and is taken to be the same.
+    pub is_unverified: bool,
+}
+
+impl Stored {
+    /// Reads all secrets and configs: stacks can share one by its name.
+    pub fn read(tables: &Tables) -> Stored {
+        let secrets = tables.all::<Secret>().map(|secret| Secret::clone(secret).into());
+        let configs = tables.all::<Config>().map(|config| Config::clone(config).into());
+        let mut all: Vec<StoredPayload> = secrets.chain(configs).collect();
+        all.sort_by_key(|stored| {
+            std::cmp::Reverse(stored.created_at.map(|t| (t.seconds, t.nanos)))
+        });
+        let mut by_name: HashMap<_, Vec<_>> = HashMap::new();
+        for stored in all {
+            let key = (stored.payload.kind, file_name_of(&stored.payload).to_owned());
+            by_name.entry(key).or_default().push(stored);
+        }
+        Stored(by_name)
+    }
+
+    /// Finds the stored object that has the content of the file, or names a new one.
+    pub fn version(&self, stack: &str, mut wanted: Payload, rng: &mut dyn RngCore) -> Version {
+        let file_name = wanted.name.clone();
+        let known = self.0.get(&(wanted.kind, file_name.clone())).map_or(&[][..], Vec::as_slice);
+        // All versions of a secret have one salt, so that one slow digest compares with them all.
+        let salted = known.iter().find_map(|stored| fingerprint_of(&stored.payload));
+        let computed = OnceCell::new();
+        let comparable = || {
+            computed.get_or_init(|| salted.as_ref().map(|s| s.of_same_salt(&wanted.data))).clone()
+        };
+        for stored in known {
+            let is_same = has_content(&stored.payload, &wanted, comparable);
+            if is_same == Some(false) {
+                continue;
+            }
+            let (mut payload, mut action) = (stored.payload.clone(), ChangeAction::Keep);
+            let is_of_another_stack =
+                payload.labels.get(STACK_LABEL).is_some_and(|own| own != stack);
+            if !is_of_another_stack
+                && labels_of_file(&payload.labels) != labels_of_file(&wanted.labels)
+            {
+                let of_file = labels_of_file(&payload.labels);
+                payload.labels.retain(|key, _| !of_file.contains_key(key));
+                payload.labels.extend(wanted.labels);
+                action = ChangeAction::Update;
+            }
+            return Version {
+                file_name,
+                payload,
+                action,
+                old: Some(stored.clone()),
+                is_unverified: is_same.is_none(),
+            };
+        }
+        let mut digest = short_digest(&wanted.data);
+        if wanted.kind == Kind::Secret && wanted.driver.is_none() {
+            let fingerprint = comparable().unwrap_or_else(|| Fingerprint::new(&wanted.data, rng));
+            digest = fingerprint.digest().chars().take(DIGEST_LEN).collect();
+            wanted.labels.insert(FINGERPRINT_LABEL.into(), fingerprint.label());
+        }
+        // The same data with another driver has the same digest.
+        while known.iter().any(|stored| stored.payload.name == wanted.name) {
+            wanted.name = with_suffix(&file_name, &format!("-{digest}"));
+            wanted.labels.insert(FILE_NAME_LABEL.into(), file_name.clone());
+            digest = short_digest(digest.as_bytes());
+        }
+        let old = known.first().cloned();
+        let action = if old.is_some() { ChangeAction::Replace } else { ChangeAction::Create };
+        Version { file_name, payload: wanted, action, old, is_unverified: false }
+    }
+}
+
+impl Version {
+    /// Whether a new object is created.
+    pub fn is_new(&self) -> bool {
+        matches!(self.action, ChangeAction::Create | ChangeAction::Replace)
+    }
+
+    /// The write that it needs.
+    pub fn write(&self) -> Option<Write> {
+        match self.action {
+            ChangeAction::Keep => None,
+            ChangeAction::Update => {
+                Some(Write::Relabel(self.old.clone()?, self.payload.labels.clone()))
+            }
+            _ => Some(Write::CreatePayload(self.payload.clone())),
+        }
+    }
+
+    /// Its entry in the plan.
+    pub fn change(&self) -> PayloadChange {
+        PayloadChange {
+            action: self.action.into(),
+            is_secret: self.payload.kind == Kind::Secret,
+            file_name: self.file_name.clone(),
+            old: self.old.as_ref().map(|old| summary(&old.payload)),
+            new: Some(summary(&self.payload)),
+        }
+    }
+}
+
+/// The entry in the plan for an object that is removed.
+pub fn removal(payload: &Payload) -> PayloadChange {
+    PayloadChange {
+        action: ChangeAction::Remove.into(),
+        is_secret: payload.kind == Kind::Secret,
+        file_name: file_name_of(payload).to_owned(),
+        old: Some(PayloadSummary { name: payload.name.clone(), ..PayloadSummary::default() }),
+        new: None,
+    }
+}
+
+/// What a client may see: never the data of a secret.
+fn summary(payload: &Payload) -> PayloadSummary {
+    PayloadSummary {
+        name: payload.name.clone(),
+        labels: labels_of_file(&payload.labels),
+        data: if payload.kind == Kind::Config { payload.data.clone() } else { Default::default() },
+        driver: payload.driver.as_ref().map(|driver| driver.name.clone()).unwrap_or_default(),
+        templating: payload
+            .templating
+            .as_ref()
+            .map(|driver| driver.name.clone())
+            .unwrap_or_default(),
+    }
+}
+
+fn fingerprint_of(payload: &Payload) -> Option<Fingerprint> {
+    Fingerprint::parse(payload.labels.get(FINGERPRINT_LABEL)?)
+}
+
+/// `None` if it cannot be told: a client gets no data of secrets, and those of other tools have no fingerprint.
+fn has_content(
+    stored: &Payload,
+    wanted: &Payload,
+    fingerprint: impl Fn() -> Option<Fingerprint>,
+) -> Option<bool> {
+    if (&wanted.templating, &wanted.driver) != (&stored.templating, &stored.driver) {
+        Some(false)
+    } else if wanted.driver.is_some() {
+        Some(true)
+    } else if stored.kind == Kind::Config || !stored.data.is_empty() {
+        Some(stored.data == wanted.data)
+    } else {
+        fingerprint_of(stored).map(|known| Some(known) == fingerprint())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn secret(data: &'static str, fingerprint: Option<&Fingerprint>) -> Payload {
+        Payload {
+            kind: Kind::Secret,
+            name: "shop_key".into(),
+            labels: fingerprint.iter().map(|f| (FINGERPRINT_LABEL.into(), f.label())).collect(),
+            data: data.into(),
+            templating: None,
+            driver: None,
+        }
+    }
+
+    #[test]
+    fn secrets_are_compared_by_data_or_else_by_fingerprint() {
+        let known = Fingerprint::new(b"a", &mut rand::rng());
+        let compared = |stored: Payload, data: &'static str| {
+            has_content(&stored, &secret(data, None), || Some(known.of_same_salt(data.as_bytes())))
+        };
+        assert_eq!(compared(secret("a", None), "a"), Some(true));
+        assert_eq!(compared(secret("a", None), "b"), Some(false));
+        assert_eq!(compared(secret("", Some(&known)), "a"), Some(true));
+        assert_eq!(compared(secret("", Some(&known)), "b"), Some(false));
+        assert_eq!(compared(secret("", None), "a"), None);
+    }
+}

@@ -1,0 +1,102 @@
+//! Published ports: conflicts within a stack and with other services, and ports that move between services of the stack.
+
+use std::collections::HashMap;
+
+use skep_proto::swarmkit::{PortConfig, Service, ServiceSpec, port_config::PublishMode};
+use skep_store::Tables;
+
+use crate::{Refused, content::name, swarm::name_of};
+
+/// Whether two services cannot both publish these. A host port is bound only where a task runs.
+fn conflict(one: &PortConfig, other: &PortConfig) -> bool {
+    key(one) == key(other)
+        && [one, other].iter().any(|port| port.publish_mode() != PublishMode::Host)
+}
+
+fn key(port: &PortConfig) -> (i32, u32) {
+    (port.protocol, port.published_port)
+}
+
+/// The ports whose number a spec names.
+fn asked(spec: &ServiceSpec) -> impl Iterator<Item = &PortConfig> {
+    spec.endpoint
+        .iter()
+        .flat_map(|endpoint| &endpoint.ports)
+        .filter(|port| port.published_port != 0)
+}
+
+/// The ports that a service has asked for, or was given.
+fn held(service: &Service) -> impl Iterator<Item = &PortConfig> {
+    let given = service.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+    service.spec.iter().flat_map(asked).chain(given.filter(|port| port.published_port != 0))
+}
+
+/// Whether a service has a port that `spec` needs.
+pub fn blocks(service: &Service, spec: &ServiceSpec) -> bool {
+    held(service).any(|port| asked(spec).any(|other| conflict(port, other)))
+}
+
+/// The spec of `service` without the ports that `spec` needs. `None` if it names none of them.
+pub fn released(service: &Service, spec: &ServiceSpec) -> Option<ServiceSpec> {
+    let mut own = service.spec.clone()?;
+    let ports = &mut own.endpoint.as_mut()?.ports;
+    let before = ports.len();
+    ports.retain(|port| !asked(spec).any(|other| conflict(port, other)));
+    (ports.len() < before).then_some(own)
+}
+
+/// Checks that all `wanted` specs can publish their ports once the services that `changes` accepts are updated or removed.
+/// Returns the ports that move: the name of the service that needs one, and the name of the service that has it now.
+pub fn check<'s>(
+    tables: &'s Tables,
+    wanted: &[&'s ServiceSpec],
+    changes: impl Fn(&Service) -> bool,
+) -> Result<Vec<(&'s str, &'s str)>, Refused> {
+    let mut claims: HashMap<_, Vec<(&str, &PortConfig)>> = HashMap::new();
+    for spec in wanted {
+        let own = name(Some(spec));
+        for port in asked(spec) {
+            let others = claims.entry(key(port)).or_default();
+            if let Some((other, _)) = others.iter().find(|(n, p)| *n != own && conflict(port, p)) {
+                return Err(Refused(format!(
+                    "services {other} and {own} both publish port {}; change one of them",
+                    port.published_port
+                )));
+            }
+            others.push((own, port));
+        }
+    }
+    let specs: HashMap<&str, &ServiceSpec> =
+        wanted.iter().map(|spec| (name(Some(spec)), *spec)).collect();
+    let mut moves = Vec::new();
+    for service in tables.all::<Service>() {
+        let holder = name_of(&**service);
+        for port in held(service) {
+            let claims = claims.get(&key(port)).into_iter().flatten();
+            for (taker, _) in
+                claims.filter(|(n, p)| !n.eq_ignore_ascii_case(holder) && conflict(port, p))
+            {
+                if !changes(service)
+                    || specs.get(holder).is_some_and(|next| keeps(service, port, next))
+                {
+                    return Err(Refused(format!(
+                        "service {taker} cannot publish port {}: service {holder} uses it; change the port, or remove that service",
+                        port.published_port
+                    )));
+                }
+                moves.push((*taker, holder));
+            }
+        }
+    }
+    moves.sort_unstable();
+    moves.dedup();
+    Ok(moves)
+}
+
+/// Whether the managers chose this port for the service, and it stays with the spec `next`.
+fn keeps(service: &Service, port: &PortConfig, next: &ServiceSpec) -> bool {
+    let is_chosen = !service.spec.iter().flat_map(asked).any(|own| key(own) == key(port));
+    let mut next_ports = next.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+    is_chosen
+        && next_ports.any(|own| own.published_port == 0 && own.target_port == port.target_port)
+}

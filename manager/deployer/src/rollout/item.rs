@@ -1,0 +1,261 @@
+//! One service of a rollout, and how far it is.
+
+use std::time::Duration;
+
+use skep_objects::service::is_job_spec;
+use skep_proto::{
+    skep::{ChangeAction, DependencyCondition, ServiceProgress},
+    swarmkit::{Service, ServiceSpec, TaskState, Version, update_status::UpdateState},
+};
+use tokio::time::Instant;
+
+use crate::{
+    Swarm,
+    compare::{has_run_once, has_task},
+    content::name,
+    convergence::{Convergence, Operation, Progress, Stability, monitor},
+};
+
+/// A task that has failed so often has not just started before what it needs.
+const FAILURES_MAX: usize = 3;
+/// How long a service whose tasks keep failing may take to converge all the same.
+const FAILING_TIMEOUT: Duration = Duration::from_secs(120);
+/// The same for a job. Others wait for it, so it fails sooner.
+const FAILING_JOB_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A service of the content that the deployment applies.
+pub struct Item {
+    /// Its index in the content.
+    pub index: u32,
+    /// What it is to be, with names.
+    pub spec: ServiceSpec,
+    pub after: Vec<Dependency>,
+    /// The services that have a port which it needs.
+    pub port_holders: Vec<PortHolder>,
+    /// Whether others wait until it has completed.
+    pub must_complete: bool,
+    /// Whether others depend on it, and all of them with `required: false`.
+    pub is_optional: bool,
+    /// What was done with it. `None` until its turn has come.
+    pub applied: Option<ChangeAction>,
+    /// A write that was returned, and may have been made without being recorded.
+    pub attempted: Option<ChangeAction>,
+    /// Whether its turn has come, but it is a job that is still running.
+    pub waits_for_earlier_run: bool,
+    pub state: State,
+    stability: Stability,
+    progress: Option<Progress>,
+    /// The version of its spec that was last compared with ours.
+    verified: Option<Option<Version>>,
+    /// The most tasks that have been running or complete.
+    ready_max: u64,
+    failing_since: Option<Instant>,
+    troubled_since: Option<Instant>,
+}
+
+/// A service that an item waits for.
+pub struct Dependency {
+    /// Its position among the items.
+    pub item: usize,
+    pub condition: DependencyCondition,
+    pub is_optional: bool,
+}
+
+/// A service that has a port which an item needs.
+pub struct PortHolder {
+    pub name: String,
+    /// Whether it waits for the item, so that it must give the port up before its own turn.
+    pub must_release: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum State {
+    Pending,
+    Converged,
+    Failed(String),
+}
+
+impl Item {
+    pub fn new(index: u32, spec: ServiceSpec) -> Item {
+        Item {
+            index,
+            spec,
+            after: Vec::new(),
+            port_holders: Vec::new(),
+            must_complete: false,
+            is_optional: false,
+            applied: None,
+            attempted: None,
+            waits_for_earlier_run: false,
+            state: State::Pending,
+            stability: Stability::default(),
+            progress: None,
+            verified: None,
+            ready_max: 0,
+            failing_since: None,
+            troubled_since: None,
+        }
+    }
+
+    pub fn name(&self) -> &str {
+        name(Some(&self.spec))
+    }
+
+    /// Whether its tasks are to complete.
+    pub fn is_job(&self) -> bool {
+        self.must_complete || is_job_spec(&self.spec)
+    }
+
+    /// Whether it was applied, and has neither converged nor failed.
+    pub fn is_underway(&self) -> bool {
+        self.applied.is_some() && self.state == State::Pending
+    }
+
+    /// Brings its state up to date. Returns whether it has made progress. What happens after it has converged is not part of the
+    /// deployment.
+    pub fn assess(&mut self, swarm: Swarm<'_>, now: Instant) -> bool {
+        if !self.is_underway() {
+            return false;
+        }
+        let Some(service) = swarm.service(self.name()) else {
+            self.state = State::Failed("the service was removed".into());
+            return false;
+        };
+        // If the managers have rolled it back earlier, that has brought it to the spec that is wanted now.
+        let is_kept = self.applied == Some(ChangeAction::Keep);
+        let mut progress =
+            swarm.progress(service, if is_kept { Operation::Rollback } else { Operation::Update });
+        progress.convergence = self.convergence(swarm, service, &mut progress);
+        let left = self.stability.left(&progress.convergence, now);
+        if progress.failures >= FAILURES_MAX {
+            self.failing_since.get_or_insert(now);
+        }
+        let timeout = if self.is_job() { FAILING_JOB_TIMEOUT } else { FAILING_TIMEOUT };
+        let keeps_failing = self.failing_since.is_some_and(|since| now - since >= timeout);
+        self.state = match (&progress.convergence, left) {
+            (Convergence::Converged { .. }, Some(Duration::ZERO)) => State::Converged,
+            (Convergence::Failed(why), _) | (Convergence::Stuck(why), Some(Duration::ZERO)) => {
+                State::Failed(why.clone())
+            }
+            _ if keeps_failing && !trouble(&progress).is_empty() => {
+                State::Failed(format!("its tasks keep failing: {}", trouble(&progress)))
+            }
+            _ => State::Pending,
+        };
+        let ready = progress.running + progress.completed;
+        let has_progressed = ready > self.ready_max || self.state == State::Converged;
+        self.ready_max = self.ready_max.max(ready);
+        if has_progressed {
+            self.troubled_since = None;
+        } else if !trouble(&progress).is_empty() {
+            self.troubled_since.get_or_insert(now);
+        }
+        self.progress = Some(progress);
+        has_progressed || self.is_working_job()
+    }
+
+    /// What the convergence of the service means for the deployment.
+    fn convergence(
+        &mut self,
+        swarm: Swarm<'_>,
+        service: &Service,
+        progress: &mut Progress,
+    ) -> Convergence {
+        let convergence = std::mem::take(&mut progress.convergence);
+        if self.verified != Some(service.spec_version) {
+            if !has_task(swarm.tables, service, &self.spec) {
+                let state = service.update_status.as_ref().map(|status| status.state());
+                return match (convergence, state) {
+                    (_, Some(UpdateState::RollbackStarted)) => Convergence::Pending,
+                    (failed @ Convergence::Failed(_), _) => failed,
+                    _ => Convergence::Failed(
+                        "somebody else has changed it during the deployment".into(),
+                    ),
+                };
+            }
+            self.verified = Some(service.spec_version);
+        }
+        let is_finished =
+            has_run_once(&self.spec, progress) && !(self.must_complete && progress.running > 0);
+        match convergence {
+            _ if is_finished => Convergence::Converged { verify: Duration::ZERO },
+            Convergence::Converged { .. } if self.must_complete && progress.running > 0 => {
+                Convergence::Pending
+            }
+            convergence => convergence,
+        }
+    }
+
+    /// Whether it is a job that runs and has not failed. Such a job may take any time, and is not interrupted.
+    pub fn is_working_job(&self) -> bool {
+        let is_working = |progress: &Progress| progress.running > 0 && progress.failures == 0;
+        self.is_job() && self.is_underway() && self.progress.as_ref().is_some_and(is_working)
+    }
+
+    /// Whether its tasks have been failing or waiting for a node for this long, without progress.
+    pub fn is_in_trouble(&self, now: Instant, duration: Duration) -> bool {
+        self.is_underway() && self.troubled_since.is_some_and(|since| now - since >= duration)
+    }
+
+    /// How long its update may pause by design.
+    pub fn update_pause(&self) -> Duration {
+        let update = self.spec.update.as_ref();
+        let delay = update.and_then(|update| Duration::try_from(update.delay?).ok());
+        delay.unwrap_or_default().saturating_add(monitor(update))
+    }
+
+    /// Whether it is far enough for a service that depends on it.
+    pub fn has_reached(&self, dependency: &Dependency) -> bool {
+        match (&self.state, &self.progress) {
+            (State::Converged, _) => true,
+            (State::Failed(_), _) => dependency.is_optional,
+            (State::Pending, None) => false,
+            (State::Pending, Some(progress)) => match dependency.condition {
+                DependencyCondition::Completed => false,
+                _ if matches!(progress.convergence, Convergence::Converged { .. }) => true,
+                condition => condition == DependencyCondition::Started && progress.has_started,
+            },
+        }
+    }
+
+    /// Whether it is for every suitable node, and there is none.
+    pub fn has_no_nodes(&self) -> bool {
+        self.progress.as_ref().is_some_and(|progress| progress.has_no_nodes)
+    }
+
+    /// How far it is. It is as far as its slowest task.
+    pub fn report(&self) -> ServiceProgress {
+        let slots = self.progress.iter().flat_map(|progress| &progress.slots);
+        let has_completed =
+            self.progress.as_ref().is_some_and(|p| p.completed > 0 && p.running == 0);
+        let state = match self.state {
+            State::Converged if has_completed => Some(TaskState::Complete),
+            State::Converged => Some(TaskState::Running),
+            _ => slots.map(|slot| slot.state).min().unwrap_or(Some(TaskState::New)),
+        };
+        let headline = match &self.progress {
+            Some(progress) => &progress.headline,
+            None if self.applied.is_some() => "sent",
+            None => "",
+        };
+        ServiceProgress {
+            name: self.name().to_owned(),
+            state: state.map(Into::into),
+            summary: headline.trim_start_matches("overall progress: ").to_owned(),
+            trouble: shortened(self.progress.as_ref().map_or("", trouble)),
+            has_converged: self.state == State::Converged,
+        }
+    }
+}
+
+/// Errors come from workers, and are stored with the deployment.
+pub fn shortened(text: &str) -> String {
+    const CHARS_MAX: usize = 1000;
+    text.chars().take(CHARS_MAX).collect()
+}
+
+/// What is wrong with the first task that is in trouble.
+fn trouble(progress: &Progress) -> &str {
+    let mut troubles = progress.slots.iter().map(|slot| slot.trouble.as_str());
+    troubles.find(|trouble| !trouble.is_empty()).unwrap_or_default()
+}

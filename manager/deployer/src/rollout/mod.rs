@@ -1,0 +1,257 @@
+//! The state machine of one deployment: it applies the services in their order, and decides how the deployment ends.
+
+mod item;
+mod order;
+mod report;
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use skep_input::duration::duration_text;
+use skep_objects::service::is_job;
+use skep_proto::{
+    prost_types::Timestamp,
+    skep::{AppliedService, ChangeAction, Deployment, DeploymentState, StackContent},
+    swarmkit::Service,
+};
+use tokio::time::Instant;
+
+use self::item::{Item, State};
+pub use self::report::describe;
+use crate::{
+    Refused, Swarm, Write, compare, plan::check::check, ports, references::by_id, swarm::name_of,
+};
+
+/// The default for how long a deployment may make no progress.
+const PROGRESS_DEADLINE: Duration = Duration::from_secs(600);
+/// How long a service may be in trouble while a later deployment waits. That one is probably the fix.
+const TROUBLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The most names of pruned services that are stored.
+const REMOVED_MAX: usize = 10_000;
+
+/// A deployment that is running.
+pub struct Rollout {
+    /// Each after those that it depends on.
+    items: Vec<Item>,
+    /// The services that it removes first.
+    pruned: Vec<Arc<Service>>,
+    progress_at: Instant,
+    /// Why a write was refused.
+    refusal: Option<String>,
+}
+
+/// How a deployment ends.
+pub struct Outcome {
+    pub state: DeploymentState,
+    pub error: String,
+}
+
+/// Marks a deployment as finished, and removes what only a running one needs.
+pub fn finished(
+    deployment: &mut Deployment,
+    state: DeploymentState,
+    error: String,
+    now: Timestamp,
+) {
+    deployment.set_state(state);
+    deployment.has_worked |= state == DeploymentState::Complete;
+    deployment.error = error;
+    deployment.finished_at = Some(now);
+    deployment.credentials.clear();
+}
+
+impl Rollout {
+    /// Starts or continues a deployment. Fails if the swarm has changed so that its content no longer fits.
+    pub fn new(
+        swarm: Swarm<'_>,
+        deployment: &Deployment,
+        content: &StackContent,
+        now: Instant,
+    ) -> Result<Rollout, Refused> {
+        let mut items = order::items(deployment, content)?;
+        let services: Vec<_> =
+            items.iter().map(|item| &content.services[item.index as usize]).collect();
+        let checked =
+            check(swarm, &deployment.stack, services.into_iter(), swarm.tables, deployment.prune)?;
+        order::add_port_moves(&mut items, &checked.port_moves);
+        // What others create after the start is not pruned.
+        let prunes = deployment.prune && deployment.state() == DeploymentState::Queued;
+        let pruned = checked.others.into_iter().filter(|_| prunes).cloned().collect();
+        Ok(Rollout { items, pruned, progress_at: now, refusal: None })
+    }
+
+    /// Ends the deployment at its next step, because managers have refused a write.
+    pub fn refuse(&mut self, why: String) {
+        self.refusal = Some(why);
+    }
+
+    /// Adds the next writes to `writes`, and records them and the progress in `deployment`, which must be stored after them.
+    /// `successor` is the number of a later deployment that waits. Returns the outcome when the deployment has ended.
+    pub fn step(
+        &mut self,
+        swarm: Swarm<'_>,
+        deployment: &mut Deployment,
+        successor: Option<u64>,
+        now: Instant,
+        writes: &mut Vec<Write>,
+    ) -> Option<Outcome> {
+        let applied: HashMap<u32, ChangeAction> =
+            deployment.applied.iter().map(|a| (a.index, a.action())).collect();
+        for item in &mut self.items {
+            item.applied = applied.get(&item.index).copied();
+            if item.assess(swarm, now) {
+                self.progress_at = now;
+            }
+        }
+        let mut outcome = self.failure(deployment, successor, now);
+        if outcome.is_none() {
+            self.prune(swarm, deployment, writes);
+            let before = deployment.applied.len();
+            outcome = self
+                .apply_ready(swarm, deployment, now, writes)
+                .err()
+                .map(|Refused(why)| failed(why));
+            if deployment.applied.len() > before {
+                self.progress_at = now;
+            }
+        }
+        deployment.set_state(DeploymentState::Started);
+        report::set_progress(deployment, &self.items);
+        if outcome.is_none() && self.items.iter().all(|item| item.state != State::Pending) {
+            outcome = Some(
+                match report::failures(&self.items, |item| !(item.is_optional && item.is_job())) {
+                    Some(failures) => failed(failures),
+                    None => {
+                        deployment.warnings = report::warnings(&self.items);
+                        Outcome { state: DeploymentState::Complete, error: String::new() }
+                    }
+                },
+            );
+        }
+        outcome
+    }
+
+    /// Why the deployment ends before all services have had their turn.
+    fn failure(
+        &self,
+        deployment: &Deployment,
+        successor: Option<u64>,
+        now: Instant,
+    ) -> Option<Outcome> {
+        if let Some(why) =
+            self.refusal.clone().or_else(|| report::failures(&self.items, |item| !item.is_optional))
+        {
+            return Some(failed(why));
+        }
+        let deadline =
+            deployment.progress_deadline.map(|given| given.try_into().unwrap_or_default());
+        let deadline = deadline.unwrap_or(PROGRESS_DEADLINE);
+        let underway = || self.items.iter().filter(|item| item.is_underway());
+        let pause = || underway().map(Item::update_pause).max().unwrap_or_default();
+        let idle = now - self.progress_at;
+        if !deadline.is_zero() && idle >= deadline && idle >= deadline.saturating_add(pause()) {
+            return Some(failed(format!(
+                "no progress for {}: {}",
+                duration_text(deadline),
+                report::unfinished(&self.items)
+            )));
+        }
+        let successor = successor?;
+        let yields = underway().any(|item| item.is_in_trouble(now, TROUBLE_TIMEOUT))
+            && !underway().any(Item::is_working_job);
+        yields.then(|| {
+            failed(format!(
+                "deployment {successor} has replaced it: {}",
+                report::unfinished(&self.items)
+            ))
+        })
+    }
+
+    /// Removed services go first: a renamed database must not run twice on one volume.
+    fn prune(&mut self, swarm: Swarm<'_>, deployment: &mut Deployment, writes: &mut Vec<Write>) {
+        if deployment.state() != DeploymentState::Queued {
+            return;
+        }
+        deployment.removed = self
+            .pruned
+            .iter()
+            .take(REMOVED_MAX)
+            .map(|service| name_of(&**service).to_owned())
+            .collect();
+        let live = self
+            .pruned
+            .iter()
+            .filter(|service| swarm.tables.get_text::<Service>(&service.id).is_some());
+        writes.extend(live.cloned().map(Write::RemoveService));
+    }
+
+    /// Applies each service whose dependencies are far enough and whose ports are free.
+    fn apply_ready(
+        &mut self,
+        swarm: Swarm<'_>,
+        deployment: &mut Deployment,
+        now: Instant,
+        writes: &mut Vec<Write>,
+    ) -> Result<(), Refused> {
+        for position in 0..self.items.len() {
+            let item = &self.items[position];
+            let is_ready = item.applied.is_none()
+                && item.after.iter().all(|after| self.items[after.item].has_reached(after));
+            if !is_ready || !ports_are_free(swarm, item, writes) {
+                continue;
+            }
+            let item = &mut self.items[position];
+            let live = swarm.service(item.name());
+            let mut spec = item.spec.clone();
+            let action = compare::action(swarm, &mut spec, live.map(|live| &**live));
+            // An update would stop a migration halfway, and start the next one beside it.
+            item.waits_for_earlier_run = action != ChangeAction::Keep
+                && live.is_some_and(|live| is_job(live) && swarm.is_running(live));
+            match (action, live) {
+                _ if item.waits_for_earlier_run => continue,
+                (ChangeAction::Keep, _) => {}
+                (ChangeAction::Update, Some(live)) => {
+                    writes.push(Write::UpdateService(live.clone(), by_id(&spec, swarm.tables)?))
+                }
+                (_, live) => {
+                    let spec = by_id(&spec, swarm.tables)?;
+                    writes.extend(live.cloned().map(Write::RemoveService));
+                    writes.push(Write::CreateService(spec));
+                }
+            }
+            if action != ChangeAction::Keep {
+                item.attempted.get_or_insert(action);
+            }
+            item.applied = Some(item.attempted.unwrap_or(action));
+            deployment.applied.push(AppliedService {
+                index: item.index,
+                action: item.attempted.unwrap_or(action).into(),
+            });
+            // The swarm does not show a write of this step yet.
+            if action == ChangeAction::Keep {
+                item.assess(swarm, now);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn failed(error: String) -> Outcome {
+    Outcome { state: DeploymentState::Failed, error }
+}
+
+/// Whether no other service has a port of the item. One that waits for the item is updated to give the port up.
+fn ports_are_free(swarm: Swarm<'_>, item: &Item, writes: &mut Vec<Write>) -> bool {
+    let mut are_free = true;
+    for holder in &item.port_holders {
+        let Some(service) =
+            swarm.service(&holder.name).filter(|service| ports::blocks(service, &item.spec))
+        else {
+            continue;
+        };
+        are_free = false;
+        if let Some(spec) = ports::released(service, &item.spec).filter(|_| holder.must_release) {
+            writes.push(Write::UpdateService(service.clone(), spec));
+        }
+    }
+    are_free
+}

@@ -1,0 +1,78 @@
+//! The objects of the swarm, as deployments read them.
+
+use std::sync::Arc;
+
+use skep_objects::task::{is_on_lost_node, state};
+use skep_proto::swarmkit::{Config, Node, Secret, Service, Task, TaskState};
+use skep_store::{By, Object, Tables};
+
+use crate::{
+    convergence::{Observed, Operation, Progress, assess},
+    names::STACK_LABEL,
+    payload::StoredPayload,
+};
+
+/// The state of the swarm at one time.
+#[derive(Clone, Copy)]
+pub struct Swarm<'s> {
+    /// Its objects. Secrets lack their data if a client has listed them.
+    pub tables: &'s Tables,
+    /// How many tasks a global service or job should have.
+    pub desired_tasks: &'s (dyn Fn(&Service) -> u64 + Sync),
+}
+
+impl<'s> Swarm<'s> {
+    /// The service with this name, in any case.
+    pub(crate) fn service(&self, name: &str) -> Option<&'s Arc<Service>> {
+        self.tables.find_one(By::Name(name.to_owned()))
+    }
+
+    /// Whether a container of a service is running, also one that is being stopped.
+    pub(crate) fn is_running(&self, service: &Service) -> bool {
+        let runs = |task: &Task| {
+            (TaskState::Starting as i32..=TaskState::Running as i32).contains(&state(task))
+        };
+        self.tasks(service).any(|task| runs(task) && !is_on_lost_node(self.tables, task))
+    }
+
+    fn tasks(&self, service: &Service) -> impl Iterator<Item = &'s Task> + use<'s> {
+        let tasks = service.id.parse().ok().map(|id| self.tables.find::<Task>(By::Service(id)));
+        tasks.into_iter().flatten().map(|task| &**task)
+    }
+
+    /// How far a service has converged.
+    pub(crate) fn progress(&self, service: &Service, operation: Operation) -> Progress {
+        let observed = Observed {
+            service: Some(service),
+            tasks: self.tasks(service).collect(),
+            desired: &|| (self.desired_tasks)(service),
+            node: &|id| self.tables.get_text::<Node>(id).map(|node| &**node),
+        };
+        assess(&observed, operation)
+    }
+}
+
+/// The stack that an object belongs to.
+pub fn stack_of(object: &impl Object) -> Option<&str> {
+    object.annotations()?.labels.get(STACK_LABEL).map(String::as_str)
+}
+
+/// The objects of a stack, ordered by name.
+pub(crate) fn of_stack<'t, T: Object>(tables: &'t Tables, stack: &str) -> Vec<&'t Arc<T>> {
+    let is_own = |object: &&Arc<T>| stack_of(&***object) == Some(stack);
+    let mut objects: Vec<_> = tables.all::<T>().filter(is_own).collect();
+    objects.sort_by(|a, b| name_of(&***a).cmp(name_of(&***b)));
+    objects
+}
+
+/// The secrets and configs of a stack.
+pub(crate) fn payloads_of_stack(tables: &Tables, stack: &str) -> Vec<StoredPayload> {
+    let secrets = of_stack::<Secret>(tables, stack).into_iter().map(|s| Secret::clone(s).into());
+    let configs = of_stack::<Config>(tables, stack).into_iter().map(|c| Config::clone(c).into());
+    secrets.chain(configs).collect()
+}
+
+/// The name of an object.
+pub(crate) fn name_of(object: &impl Object) -> &str {
+    object.annotations().map_or("", |annotations| &annotations.name)
+}

@@ -1,0 +1,35 @@
+//! Deployments of stacks, and the parts that hold their content.
+
+use skep_proto::skep::{Deployment, DeploymentPart};
+
+use crate::Typed;
+
+impl Typed for Deployment {
+    const KIND: &'static str = "skep.deployment";
+    const MESSAGE: &'static str = "skep.v1.Deployment";
+    const VERSION: u32 = 1;
+
+    fn key(&self) -> Vec<String> {
+        key(&self.stack, self.number)
+    }
+}
+
+impl Typed for DeploymentPart {
+    const KIND: &'static str = "skep.deployment-part";
+    const MESSAGE: &'static str = "skep.v1.DeploymentPart";
+    const VERSION: u32 = 1;
+
+    fn key(&self) -> Vec<String> {
+        part_key(&self.stack, &self.content_digest, self.index)
+    }
+}
+
+/// The key of a deployment.
+pub fn key(stack: &str, number: u64) -> Vec<String> {
+    vec![stack.to_owned(), number.to_string()]
+}
+
+/// The key of a part.
+pub fn part_key(stack: &str, content_digest: &str, index: u32) -> Vec<String> {
+    vec![stack.to_owned(), content_digest.to_owned(), index.to_string()]
+}

@@ -1,0 +1,69 @@
+//! Reads and watches of typed objects.
+
+use std::sync::Arc;
+
+use skep_proto::swarmkit::Resource;
+use skep_store::{By, Event, Kind, Object as _, Select, Tables};
+
+use crate::{Typed, name};
+
+/// Why a stored object cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReadError {
+    /// It has a higher version than this program knows.
+    #[error("{0} was written by a newer version of Skep; upgrade this program")]
+    Newer(String),
+    /// It is not a message of its kind.
+    #[error("{0} is damaged")]
+    Damaged(String),
+}
+
+/// The resource that holds the object with this key.
+pub fn stored<'t, T: Typed>(
+    tables: &'t Tables,
+    key: &[impl AsRef<str>],
+) -> Option<&'t Arc<Resource>> {
+    tables.find_one(By::Name(name::<T>(key)))
+}
+
+/// The object with this key.
+pub fn get<T: Typed>(tables: &Tables, key: &[impl AsRef<str>]) -> Result<Option<T>, ReadError> {
+    stored::<T>(tables, key).map(|resource| decode(resource)).transpose()
+}
+
+/// The objects whose key begins with these elements.
+pub fn list<'t, T: Typed>(
+    tables: &'t Tables,
+    group: &[&str],
+) -> impl Iterator<Item = Result<T, ReadError>> + use<'t, T> {
+    tables.find::<Resource>(By::NamePrefix(name::<T>(group))).map(|resource| decode(resource))
+}
+
+/// Selects the changes of the objects whose key begins with these elements, for a watch of the store.
+pub fn select<T: Typed>(group: &[impl AsRef<str>]) -> Select {
+    Select { filters: vec![By::NamePrefix(name::<T>(group))], ..Select::kind(Kind::Resource) }
+}
+
+/// The object of an event, after the change or before its removal. `None` for other kinds and unreadable objects.
+pub fn changed<T: Typed>(event: &Event) -> Option<T> {
+    let Event::Resource(change) = event else { return None };
+    decode(change.object().filter(|resource| resource.kind == T::KIND)?).ok()
+}
+
+/// The type URL of a payload: `MESSAGE/VERSION`.
+pub(crate) fn type_url<T: Typed>() -> String {
+    format!("{}/{}", T::MESSAGE, T::VERSION)
+}
+
+/// The object in a resource.
+pub fn decode<T: Typed>(resource: &Resource) -> Result<T, ReadError> {
+    let name = || resource.name().unwrap_or_default().into_owned();
+    let damaged = || ReadError::Damaged(name());
+    let payload = resource.payload.as_ref().ok_or_else(damaged)?;
+    let version = payload.type_url.strip_prefix(T::MESSAGE).and_then(|rest| rest.strip_prefix('/'));
+    match version.and_then(|version| version.parse::<u32>().ok()) {
+        Some(version) if version > T::VERSION => Err(ReadError::Newer(name())),
+        Some(_) => T::decode(payload.value.as_slice()).map_err(|_| damaged()),
+        None => Err(damaged()),
+    }
+}

@@ -1,0 +1,104 @@
+//! Writes of typed objects. Each one is conditional on what was read.
+
+use std::sync::Arc;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use skep_proto::{
+    ids::{Id, base36},
+    prost_types::Any,
+    swarmkit::{Annotations, Extension, Resource},
+};
+use skep_store::{By, Object as _, StoreError, Tables, Tx};
+
+use crate::{
+    ReadError, Typed, name,
+    read::{decode, stored, type_url},
+};
+
+/// The length of SwarmKit's IDs.
+const ID_LEN: usize = 25;
+
+/// A change of one resource.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Write {
+    /// Fails if the name is taken.
+    Create(Resource),
+    /// Fails unless the stored resource has the version of this one.
+    Update(Resource),
+    /// Does nothing if the resource is gone.
+    Remove(Arc<Resource>),
+}
+
+/// Creates or replaces an object. A damaged one is replaced, one of a newer version is not.
+pub fn put<T: Typed>(tables: &Tables, object: &T) -> Result<Write, ReadError> {
+    let payload = Some(Any { type_url: type_url::<T>(), value: object.encode_to_vec() });
+    let key = object.key();
+    let Some(old) = stored::<T>(tables, &key) else {
+        let name = name::<T>(&key);
+        return Ok(Write::Create(Resource {
+            id: id_for(&name),
+            annotations: named(name),
+            kind: T::KIND.to_owned(),
+            payload,
+            meta: None,
+        }));
+    };
+    if let Err(newer @ ReadError::Newer(_)) = decode::<T>(old) {
+        return Err(newer);
+    }
+    let Resource { id, meta, annotations, kind, .. } = &**old;
+    let (id, annotations, kind) = (id.clone(), annotations.clone(), kind.clone());
+    Ok(Write::Update(Resource { id, meta: *meta, annotations, kind, payload }))
+}
+
+/// Removes the object with this key, if there is one.
+pub fn remove<T: Typed>(tables: &Tables, key: &[impl AsRef<str>]) -> Option<Write> {
+    stored::<T>(tables, key).map(|resource| Write::Remove(resource.clone()))
+}
+
+/// The extension that registers a kind. It must exist before the first resource of the kind.
+pub fn extension(kind: &str) -> Extension {
+    Extension {
+        id: id_for(kind),
+        annotations: named(kind.to_owned()),
+        description: "Objects of Skep".to_owned(),
+        meta: None,
+    }
+}
+
+impl Write {
+    /// The resource that is written or removed.
+    pub fn resource(&self) -> &Resource {
+        match self {
+            Write::Create(resource) | Write::Update(resource) => resource,
+            Write::Remove(resource) => resource,
+        }
+    }
+
+    /// Makes the change, and registers a new kind.
+    pub fn apply(&self, tx: &mut Tx) -> Result<(), StoreError> {
+        match self {
+            Write::Create(resource) => {
+                if tx.find_one::<Extension>(By::Name(resource.kind.clone())).is_none() {
+                    tx.create(extension(&resource.kind))?;
+                }
+                tx.create(resource.clone()).map(drop)
+            }
+            Write::Update(resource) => tx.update(resource.clone()).map(drop),
+            Write::Remove(old) => {
+                let found =
+                    tx.get_text::<Resource>(&old.id).and_then(|r| r.id().parse::<Id>().ok());
+                found.map_or(Ok(()), |id| tx.remove::<Resource>(&id.into()).map(drop))
+            }
+        }
+    }
+}
+
+/// Names are unique, so an ID can be derived from one without a random source.
+fn id_for(name: &str) -> String {
+    base36(&digest(&SHA256, name.as_bytes()).as_ref()[..20]).chars().take(ID_LEN).collect()
+}
+
+fn named(name: String) -> Option<Annotations> {
+    Some(Annotations { name, ..Annotations::default() })
+}

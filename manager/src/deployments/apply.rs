@@ -1,0 +1,139 @@
+//! Makes the writes of deployments, many in a transaction, with the functions of the Control service.
+
+use rand::rngs::StdRng;
+use skep_deployer::{
+    Write,
+    payload::{Kind, Payload, StoredPayload},
+};
+use skep_proto::{
+    ids::Id,
+    swarmkit::{Config, Secret, Service, ServiceSpec},
+};
+use skep_store::{BATCH_CHANGES_MAX, PROPOSAL_BYTES_MAX, StoreError, Tx};
+
+use super::Deployer;
+use crate::control::{errors::ControlError, network, payload, service, validate, wanted};
+
+/// Room in a transaction for what a write adds to the bytes that it names: IDs, times, ports and an extension.
+const OVERHEAD_BYTES: usize = 64 << 10;
+
+/// A write that was not made. Those before it were, unless the store has refused their transaction.
+pub(super) struct Failed<'w> {
+    pub write: &'w Write,
+    pub error: ControlError,
+}
+
+impl Failed<'_> {
+    /// Whether the write was based on a state that has changed since, or the leadership was in doubt.
+    pub fn is_transient(&self) -> bool {
+        match &self.error {
+            ControlError::Refused(why) => *why != skep_store::Refusal::TooLarge,
+            ControlError::Store(error) => matches!(error, StoreError::OutOfSequence { .. }),
+            ControlError::Unknown | ControlError::NotFound { .. } => true,
+            _ => false,
+        }
+    }
+}
+
+impl Deployer {
+    /// Makes the writes in order, until one fails.
+    pub(super) async fn apply<'w>(&self, mut writes: &'w [Write]) -> Result<(), Failed<'w>> {
+        let mut rng = self.fork_rng();
+        while let Some(first) = writes.first() {
+            // An aborted transaction would make the allocator rebuild its cache, so a failure is its result.
+            let made = self
+                .store
+                .update(|tx| Ok::<_, ControlError>(apply_some(tx, writes, &mut rng)))
+                .await;
+            writes =
+                &writes[made.map_err(|error| Failed { write: first, error: error.into() })??..];
+        }
+        Ok(())
+    }
+}
+
+/// Makes as many writes as fit into the transaction, and returns their number.
+fn apply_some<'w>(tx: &mut Tx, writes: &'w [Write], rng: &mut StdRng) -> Result<usize, Failed<'w>> {
+    for (made, write) in writes.iter().enumerate() {
+        let is_full = tx.changes() + 2 > BATCH_CHANGES_MAX
+            || tx.bytes() + size(write) + OVERHEAD_BYTES > PROPOSAL_BYTES_MAX;
+        if made > 0 && is_full {
+            return Ok(made);
+        }
+        apply_one(tx, write, rng).map_err(|error| Failed { write, error })?;
+    }
+    Ok(writes.len())
+}
+
+/// About how many bytes a write adds to a log entry, which has whole objects, also removed ones.
+fn size(write: &Write) -> usize {
+    use prost::Message as _;
+    let of_payload = |payload: &Payload| payload.secret_spec().map_or(0, |spec| spec.encoded_len());
+    match write {
+        Write::CreateNetwork(spec) => spec.encoded_len(),
+        Write::RemoveNetwork(network) => network.encoded_len(),
+        Write::CreatePayload(payload) => of_payload(payload),
+        Write::Relabel(stored, labels) => {
+            of_payload(&stored.payload)
+                + labels.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
+        }
+        Write::RemovePayload(stored) => of_payload(&stored.payload),
+        Write::CreateService(spec) => 2 * spec.encoded_len(),
+        Write::UpdateService(service, spec) => service.encoded_len() + 2 * spec.encoded_len(),
+        Write::RemoveService(service) => service.encoded_len(),
+        Write::Resource(write) => write.resource().encoded_len(),
+        Write::Optional(write) => size(write),
+    }
+}
+
+fn apply_one(tx: &mut Tx, write: &Write, rng: &mut StdRng) -> Result<(), ControlError> {
+    let mut id = || Id::random(rng).to_string();
+    match write {
+        Write::CreateNetwork(spec) => {
+            let new = network::new(id(), &Some(spec.clone()))?;
+            network::fits(tx, &new)?;
+            tx.create(new)?;
+        }
+        Write::RemoveNetwork(old) => network::delete(tx, &old.id, "")?,
+        Write::CreatePayload(new) => match new.kind {
+            Kind::Secret => drop(tx.create(payload::new::<Secret>(id(), &new.secret_spec())?)?),
+            Kind::Config => drop(tx.create(payload::new::<Config>(id(), &new.config_spec())?)?),
+        },
+        Write::Relabel(StoredPayload { id, version, payload: old, .. }, labels) => {
+            let new = Payload { labels: labels.clone(), ..old.clone() };
+            match new.kind {
+                Kind::Secret => {
+                    drop(payload::update_labels::<Secret>(tx, id, *version, &new.secret_spec())?)
+                }
+                Kind::Config => {
+                    drop(payload::update_labels::<Config>(tx, id, *version, &new.config_spec())?)
+                }
+            }
+        }
+        Write::RemovePayload(old) => match old.payload.kind {
+            Kind::Secret => payload::remove::<Secret>(tx, &old.id)?,
+            Kind::Config => payload::remove::<Config>(tx, &old.id)?,
+        },
+        Write::CreateService(spec) => {
+            drop(service::insert(tx, id(), validate::service_spec(&Some(spec.clone()))?)?)
+        }
+        Write::UpdateService(seen, spec) => update_service(tx, seen, spec)?,
+        Write::RemoveService(old) => service::delete(tx, &old.id)?,
+        Write::Resource(write) => write.apply(tx)?,
+        Write::Optional(write) => {
+            if let Err(error) = apply_one(tx, write, rng) {
+                tracing::debug!(%error, "a deployment could not {}", write.describe());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Control loops change the status of a service all the time; only a new spec or a new run of a job is a conflict.
+fn update_service(tx: &mut Tx, seen: &Service, spec: &ServiceSpec) -> Result<(), ControlError> {
+    let mut current = Service::clone(wanted(tx, &seen.id)?);
+    if (current.spec_version, current.job_status) != (seen.spec_version, seen.job_status) {
+        current.meta = seen.meta;
+    }
+    service::replace(tx, current, validate::service_spec(&Some(spec.clone()))?).map(drop)
+}

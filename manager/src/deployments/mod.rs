@@ -1,0 +1,56 @@
+//! Deployments of stacks on the leader. The crate `skep-deployer` decides; this module connects it to the store.
+//!
+//! `service` takes requests, `validate` checks a whole plan by the rules of the Control service, `run` is the control loop, and
+//! `apply` makes the writes.
+
+mod apply;
+mod run;
+mod service;
+#[cfg(test)]
+mod tests;
+mod validate;
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use rand::{SeedableRng as _, rngs::StdRng};
+use skep_ca::Clock;
+use skep_deployer::Swarm;
+use skep_proto::{prost_types::Timestamp, swarmkit::Service};
+use skep_store::{Store, Tables};
+
+pub use self::service::DeploymentsService;
+use crate::control::service_status;
+
+/// What the service and the control loop share. Cheap to clone.
+#[derive(Clone)]
+pub struct Deployer {
+    store: Store,
+    clock: Clock,
+    /// For IDs and salts.
+    rng: Arc<Mutex<StdRng>>,
+    /// Held from reading a stack until the writes that follow from it are made. Otherwise the end of one deployment could remove
+    /// a secret that the plan of the next one counts on.
+    writing: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Deployer {
+    /// For the manager with this store.
+    pub fn new(store: Store, clock: Clock, rng: StdRng) -> Deployer {
+        Deployer { store, clock, rng: Arc::new(Mutex::new(rng)), writing: Arc::default() }
+    }
+
+    fn now(&self) -> Timestamp {
+        self.clock.now().into()
+    }
+
+    fn fork_rng(&self) -> StdRng {
+        StdRng::from_rng(&mut *self.rng.lock())
+    }
+}
+
+/// Calls `decide` with the swarm in these tables.
+fn with_swarm<R>(tables: &Tables, decide: impl FnOnce(Swarm<'_>) -> R) -> R {
+    let desired_tasks = |service: &Service| service_status(tables, &service.id).desired_tasks;
+    decide(Swarm { tables, desired_tasks: &desired_tasks })
+}

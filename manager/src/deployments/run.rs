@@ -1,0 +1,165 @@
+//! The control loop: one controller for each stack that has something to do.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use skep_deployer::{Controller, Now, Write, history::state_word, stack_of};
+use skep_proto::{
+    skep::{Deployment, DeploymentState},
+    swarmkit::Config,
+};
+use skep_store::{Action, Commit, Event, Kind, Lagged, Select, Selector, Watcher};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{debug, info, warn};
+
+use super::{Deployer, with_swarm};
+
+/// How often running deployments look at their services. It is cheaper than following each change of a task.
+const STEP_INTERVAL: Duration = Duration::from_millis(25);
+/// The loop rests this many times as long as its decisions took, so that a very large stack leaves time for its tasks.
+const REST_FACTOR: u32 = 4;
+
+/// The delay after a refused write, in case the outcome of the deployment is refused too.
+const REFUSED_DELAY: Duration = Duration::from_secs(1);
+
+type Controllers = BTreeMap<String, Controller>;
+
+impl Deployer {
+    /// Runs the deployments of all stacks. Never returns.
+    pub async fn run(self) {
+        let mut controllers = Controllers::new();
+        loop {
+            let removed = |kind| Select { actions: vec![Action::Remove], ..Select::kind(kind) };
+            let deployments = skep_resources::select::<Deployment>(&[""; 0]);
+            let (_, watcher) = self.store.watch(Selector::any([
+                deployments,
+                removed(Kind::Config),
+                removed(Kind::Service),
+            ]));
+            for stack in self.migrate_all().await {
+                add(&mut controllers, &stack);
+            }
+            let Err(Lagged) = self.follow(watcher, &mut controllers).await;
+        }
+    }
+
+    /// Migrates the deployments of older command lines, and removes what earlier leaders have left. Returns all stacks.
+    async fn migrate_all(&self) -> BTreeSet<String> {
+        let _lock = self.writing.lock().await;
+        let view = self.store.view();
+        let mut stacks: BTreeSet<String> =
+            skep_resources::list::<Deployment>(&view, &[]).flatten().map(|d| d.stack).collect();
+        stacks.extend(
+            view.all::<Config>().filter_map(|config| stack_of(&**config)).map(str::to_owned),
+        );
+        drop(view);
+        for stack in &stacks {
+            for change in [skep_deployer::remove_stale, skep_deployer::migrate] {
+                let writes = change(&self.store.view(), stack).unwrap_or_default();
+                self.apply_or_log(&writes).await;
+            }
+            tokio::task::yield_now().await;
+        }
+        let writes = skep_deployer::remove_unused_parts(&self.store.view());
+        self.apply_or_log(&writes).await;
+        stacks
+    }
+
+    /// For writes that the next deployment or the next leader repeats.
+    async fn apply_or_log(&self, writes: &[Write]) {
+        if let Err(failed) = self.apply(writes).await {
+            debug!(error = %failed.error, "updating the history of a stack failed");
+        }
+    }
+
+    async fn follow(
+        &self,
+        mut watcher: Watcher,
+        controllers: &mut Controllers,
+    ) -> Result<std::convert::Infallible, Lagged> {
+        loop {
+            let mut rest = Duration::ZERO;
+            for (stack, mut controller) in std::mem::take(controllers) {
+                if self.step(&stack, &mut controller, &mut rest).await {
+                    controllers.insert(stack, controller);
+                }
+            }
+            sleep(rest).await;
+            let mut commit = match controllers.is_empty() {
+                true => Some(watcher.next().await?),
+                false => timeout(STEP_INTERVAL, watcher.next()).await.ok().transpose()?,
+            };
+            while let Some(changes) = commit {
+                notice(&changes, controllers);
+                commit = watcher.try_next()?;
+            }
+        }
+    }
+
+    /// Makes one step, and adds to the time that the loop must `rest`. Returns whether the stack has more to do.
+    async fn step(&self, stack: &str, controller: &mut Controller, rest: &mut Duration) -> bool {
+        let _lock = self.writing.lock().await;
+        let now = Now { instant: Instant::now(), time: self.now() };
+        let step = with_swarm(&self.store.view(), |swarm| controller.step(swarm, now));
+        *rest += now.instant.elapsed() * REST_FACTOR;
+        let writes = match step {
+            Ok(Some(writes)) => writes,
+            Ok(None) => return false,
+            Err(error) => {
+                warn!(stack, %error, "the deployments of a stack cannot be run");
+                return false;
+            }
+        };
+        match self.apply(&writes).await {
+            Ok(()) => {}
+            Err(failed) if failed.is_transient() => {
+                debug!(stack, error = %failed.error, "a write of a deployment failed; retrying")
+            }
+            Err(failed) => {
+                let write = failed.write.describe();
+                warn!(failing = "deployment", subject = stack, write, error = %failed.error, "a write of a deployment was refused");
+                controller.refused(failed.write, &failed.error.to_string());
+                *rest += REFUSED_DELAY;
+            }
+        }
+        true
+    }
+}
+
+/// Adds controllers for the stacks that a commit concerns, and logs the deployments that it starts or ends.
+fn notice(commit: &Commit, controllers: &mut Controllers) {
+    for event in &commit.events {
+        let stack = match event {
+            Event::Config(change) => change.object().and_then(|config| stack_of(&**config)),
+            Event::Service(change) => change.object().and_then(|service| stack_of(&**service)),
+            _ => None,
+        };
+        stack.inspect(|stack| add(controllers, stack));
+        if let (Event::Resource(change), Some(deployment)) =
+            (event, skep_resources::changed::<Deployment>(event))
+        {
+            add(controllers, &deployment.stack);
+            let before =
+                change.old.as_ref().and_then(|old| skep_resources::decode::<Deployment>(old).ok());
+            if before.is_some_and(|before| before.state != deployment.state) {
+                log_state(&deployment);
+            }
+        }
+    }
+}
+
+fn log_state(deployment: &Deployment) {
+    let Deployment { stack, number, error, .. } = deployment;
+    match deployment.state() {
+        DeploymentState::Failed => warn!(stack, number, error, "deployment failed"),
+        state => info!(stack, number, "deployment {}", state_word(state)),
+    }
+}
+
+fn add(controllers: &mut Controllers, stack: &str) {
+    if !controllers.contains_key(stack) {
+        controllers.insert(stack.to_owned(), Controller::new(stack));
+    }
+}

@@ -1,0 +1,200 @@
+//! `skep.v1.Deployments`.
+
+use std::{sync::Arc, time::Duration};
+
+use prost::Message as _;
+use skep_api::CallerKind;
+use skep_deployer::{Plan, Refused, Write, history::CONTENT_BYTES_MAX};
+use skep_proto::skep::{
+    CancelDeploymentsRequest, CancelDeploymentsResponse, ClearDeploymentsRequest,
+    ClearDeploymentsResponse, Deployment, DeploymentPlan, DeploymentRequest, DeploymentRequestPart,
+    WaitDeploymentRequest, WaitDeploymentResponse, deployments_server::Deployments,
+};
+use skep_raft_group::RaftGroup;
+use skep_resources::deployment::key;
+use skep_store::{Refusal, Selector, Tables};
+use tokio::time::timeout;
+use tonic::{Request, Response, Status, Streaming};
+use zeroize::Zeroizing;
+
+use super::{Deployer, validate, with_swarm};
+use crate::{control::errors::ControlError, request_path::Origin};
+
+/// The largest request: the content of a stack, and as much for its secrets and configs.
+const REQUEST_BYTES_MAX: usize = 2 * CONTENT_BYTES_MAX;
+/// How long a client waits for a change before it asks again. So it notices a leader that does not run deployments.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The service. Cheap to clone.
+#[derive(Clone)]
+pub struct DeploymentsService {
+    deployer: Deployer,
+    group: Arc<dyn RaftGroup>,
+}
+
+impl DeploymentsService {
+    /// Serves the deployments of this deployer.
+    pub fn new(deployer: Deployer, group: Arc<dyn RaftGroup>) -> DeploymentsService {
+        DeploymentsService { deployer, group }
+    }
+
+    /// The gateway passes a call to a follower's own service if the leader does not know the method.
+    fn check_leader<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        if self.deployer.store.leads() {
+            return Ok(());
+        }
+        let own = self.group.own_raft_id();
+        let has_other_leader =
+            self.group.members().iter().any(|member| member.leader && member.raft_id != own);
+        match has_other_leader
+            && Origin::of(request).is_some_and(|origin| origin.caller.kind == CallerKind::Local)
+        {
+            true => Err(Status::unimplemented("the leader does not run deployments")),
+            false => Err(ControlError::Refused(Refusal::NotLeader).into()),
+        }
+    }
+}
+
+impl Deployer {
+    /// Plans and validates a request. That can take seconds, for the digests of new secrets.
+    pub(super) async fn plan(&self, request: DeploymentRequest) -> Result<Plan, Status> {
+        let (view, now, mut rng) = (self.store.view(), self.now(), self.fork_rng());
+        let planning = tokio::task::spawn_blocking(move || {
+            let plan =
+                with_swarm(&view, |swarm| skep_deployer::plan(swarm, request, now, &mut rng))?;
+            validate::plan(&view, &plan).map(|()| plan)
+        });
+        planning
+            .await
+            .map_err(|error| Status::internal(format!("planning failed: {error}")))?
+            .map_err(refused)
+    }
+
+    /// Queues a deployment.
+    pub(super) async fn submit(
+        &self,
+        request: DeploymentRequest,
+    ) -> Result<DeploymentPlan, Status> {
+        let _lock = self.writing.lock().await;
+        let stale = skep_deployer::remove_stale(&self.store.view(), &request.stack);
+        self.write(&stale.map_err(refused)?).await?;
+        let Plan { mut changes, writes, .. } = self.plan(request).await?;
+        self.write(&writes).await?;
+        for service in &mut changes.services {
+            (service.old, service.new) = (None, None);
+        }
+        Ok(changes)
+    }
+
+    /// Cancels the unfinished deployments of a stack, and returns their numbers.
+    pub(super) async fn cancel(&self, stack: &str) -> Result<Vec<u64>, Status> {
+        let _lock = self.writing.lock().await;
+        let (numbers, writes) =
+            skep_deployer::cancel(&self.store.view(), stack, self.now()).map_err(refused)?;
+        self.write(&writes).await.map(|()| numbers)
+    }
+
+    async fn write(&self, writes: &[Write]) -> Result<(), Status> {
+        self.apply(writes).await.map_err(|failed| {
+            let text = format!("cannot {}: {}", failed.write.describe(), failed.error);
+            if failed.is_transient() { Status::aborted(text) } else { refused(Refused(text)) }
+        })
+    }
+}
+
+#[tonic::async_trait]
+impl Deployments for DeploymentsService {
+    async fn plan_deployment(
+        &self,
+        request: Request<Streaming<DeploymentRequestPart>>,
+    ) -> Result<Response<DeploymentPlan>, Status> {
+        let request = receive(request.into_inner()).await?;
+        self.group.read_barrier().await.map_err(ControlError::from)?;
+        Ok(Response::new(self.deployer.plan(request).await?.changes))
+    }
+
+    async fn submit_deployment(
+        &self,
+        request: Request<Streaming<DeploymentRequestPart>>,
+    ) -> Result<Response<DeploymentPlan>, Status> {
+        self.check_leader(&request)?;
+        let request = receive(request.into_inner()).await?;
+        self.group.read_barrier().await.map_err(ControlError::from)?;
+        // Once the request is complete, a client that goes away does not leave it half written.
+        let deployer = self.deployer.clone();
+        let submitted = tokio::spawn(async move { deployer.submit(request).await }).await;
+        submitted.map_err(|error| Status::unavailable(error.to_string()))?.map(Response::new)
+    }
+
+    async fn wait_deployment(
+        &self,
+        request: Request<WaitDeploymentRequest>,
+    ) -> Result<Response<WaitDeploymentResponse>, Status> {
+        self.check_leader(&request)?;
+        let WaitDeploymentRequest { stack, number, version } = request.into_inner();
+        let store = &self.deployer.store;
+        let (view, mut watcher) = store
+            .watch(Selector::any([skep_resources::select::<Deployment>(&key(&stack, number))]));
+        let mut found = read(&view, &stack, number)?;
+        drop(view);
+        if found.version == version && timeout(WAIT_TIMEOUT, watcher.next()).await.is_ok() {
+            found = read(&store.view(), &stack, number)?;
+        }
+        Ok(Response::new(found))
+    }
+
+    async fn cancel_deployments(
+        &self,
+        request: Request<CancelDeploymentsRequest>,
+    ) -> Result<Response<CancelDeploymentsResponse>, Status> {
+        self.check_leader(&request)?;
+        self.group.read_barrier().await.map_err(ControlError::from)?;
+        let numbers = self.deployer.cancel(&request.get_ref().stack).await?;
+        Ok(Response::new(CancelDeploymentsResponse { numbers }))
+    }
+
+    async fn clear_deployments(
+        &self,
+        request: Request<ClearDeploymentsRequest>,
+    ) -> Result<Response<ClearDeploymentsResponse>, Status> {
+        self.check_leader(&request)?;
+        self.group.read_barrier().await.map_err(ControlError::from)?;
+        let _lock = self.deployer.writing.lock().await;
+        let writes = skep_deployer::clear(&self.deployer.store.view(), &request.get_ref().stack);
+        self.deployer.write(&writes.map_err(refused)?).await?;
+        Ok(Response::new(ClearDeploymentsResponse {}))
+    }
+}
+
+/// Joins the parts of a request. The stream also ends when a client is killed, so the last part is an empty one.
+async fn receive(mut parts: Streaming<DeploymentRequestPart>) -> Result<DeploymentRequest, Status> {
+    let mut encoded = Zeroizing::new(Vec::new());
+    while let Some(DeploymentRequestPart { data }) = parts.message().await? {
+        if data.is_empty() {
+            let request = DeploymentRequest::decode(encoded.as_slice());
+            return request
+                .map_err(|error| Status::invalid_argument(format!("invalid request: {error}")));
+        }
+        if encoded.len() + data.len() > REQUEST_BYTES_MAX {
+            return Err(Status::invalid_argument(format!(
+                "the stack takes more than {} MiB with its secrets and configs; split it",
+                REQUEST_BYTES_MAX >> 20
+            )));
+        }
+        encoded.extend_from_slice(&data);
+    }
+    Err(Status::aborted("the request is incomplete"))
+}
+
+fn read(tables: &Tables, stack: &str, number: u64) -> Result<WaitDeploymentResponse, Status> {
+    let resource = skep_resources::stored::<Deployment>(tables, &key(stack, number));
+    let resource =
+        resource.ok_or_else(|| Status::not_found(format!("deployment {number} was removed")))?;
+    let deployment = skep_resources::decode(resource).map_err(|error| refused(error.into()))?;
+    let version = resource.meta.and_then(|meta| meta.version).unwrap_or_default().index;
+    Ok(WaitDeploymentResponse { deployment: Some(deployment), version })
+}
+
+fn refused(Refused(why): Refused) -> Status {
+    ControlError::argument(why).into()
+}

@@ -1,0 +1,7 @@
+//! Deployments with the real store, allocator, orchestrator and scheduler, in virtual time. A loop plays the workers.
+
+mod faults;
+mod history;
+mod outcomes;
+mod random;
+mod world;

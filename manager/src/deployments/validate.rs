@@ -1,0 +1,50 @@
+//! Checks everything that a plan creates or updates by the rules of the Control service, before anything is written.
+
+use skep_deployer::{
+    Plan, Refused, Write,
+    payload::{Kind, Payload},
+    references::{by_id, without_missing},
+};
+use skep_proto::swarmkit::ServiceSpec;
+use skep_store::Tables;
+
+use crate::control::{errors::ControlError, network, service, validate};
+
+/// Returns the first thing that the managers would refuse.
+pub(super) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
+    for write in &plan.writes {
+        let checked = match write {
+            Write::CreateNetwork(spec) => network::new(String::new(), &Some(spec.clone()))
+                .and_then(|new| network::fits(tables, &new)),
+            Write::CreatePayload(payload) => new_payload(payload),
+            _ => Ok(()),
+        };
+        checked.map_err(|why| Refused(format!("cannot {}: {why}", write.describe())))?;
+    }
+    for change in &plan.changes.services {
+        let Some(spec) = &change.new else { continue };
+        let (whole, existing) =
+            (plan.with_ids(tables, spec)?, by_id(&without_missing(spec, tables), tables)?);
+        service_spec(tables, whole, &existing)
+            .map_err(|why| Refused(format!("service {}: {why}", change.name)))?;
+    }
+    Ok(())
+}
+
+fn new_payload(payload: &Payload) -> Result<(), ControlError> {
+    match payload.kind {
+        Kind::Secret => validate::secret_spec(&payload.secret_spec()).map(drop)?,
+        Kind::Config => validate::config_spec(&payload.config_spec()).map(drop)?,
+    }
+    Ok(())
+}
+
+/// `existing` is the spec without its references to objects that the plan creates. The plan has checked the ports.
+fn service_spec(
+    tables: &Tables,
+    whole: ServiceSpec,
+    existing: &ServiceSpec,
+) -> Result<(), ControlError> {
+    validate::service_spec(&Some(whole))?;
+    service::has_what_it_needs(tables, existing)
+}

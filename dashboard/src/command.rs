@@ -55,6 +55,7 @@ const ALLOWED: &[Allowed] = &[
     changes(["raft", "transfer"], &[]),
     changes(["stack", "rollback"], &["--detach", "--to"]),
     changes(["stack", "rm"], &[]),
+    changes(["stack", "cancel"], &[]),
     changes(["network", "rm"], &[]),
     changes(["secret", "rm"], &[]),
     changes(["config", "rm"], &[]),

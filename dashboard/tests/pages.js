@@ -1,6 +1,7 @@
 // Uses the dashboard of a small swarm as a person does.
 
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 
 import { PATHS, axe, complaints, inBrowser, link, open, skep, visit } from './browser.js';
 
@@ -77,6 +78,20 @@ async function markup(page) {
   await visit(page, '/nodes?q=onerror');
   await page.getByRole('link', { name: 'worker-1' }).click();
   await page.locator('.labels').getByText(MARKUP).waitFor();
+}
+
+/** A deployment that waits for a node shows why, and can be cancelled. @param {Page} page */
+async function deployment(page) {
+  const input = `services:
+  db: {image: 'db:1', deploy: {placement: {constraints: [node.labels.disk==ssd]}}}
+  api: {image: 'api:1', depends_on: [db]}`;
+  execFileSync('skep', ['stack', 'deploy', '--detach', '-c', '-', 'waiting'], { input });
+  await visit(page, '/stacks/waiting');
+  for (const text of ['0 of 2 services converged', 'waits for waiting_db']) await page.getByText(text).waitFor();
+  await page.getByRole('button', { name: 'Cancel deployment' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Cancel deployment' }).click();
+  await page.getByText('it was cancelled').waitFor();
+  skep('stack', 'rm', 'waiting');
 }
 
 /** Nobody is kept out by how a page is made. @param {BrowserContext} context @param {'light' | 'dark'} colorScheme */
@@ -169,6 +184,7 @@ await inBrowser(async (page, browser) => {
   await links(page);
   await keyboard(page);
   await timeRange(page);
+  await deployment(page);
   assert.deepEqual(complaints, []);
   // The check runs as a script in the page, which the policy forbids.
   const checked = await browser.newContext({ bypassCSP: true, storageState: await page.context().storageState() });

@@ -202,6 +202,19 @@ export function stackActions(name) {
   ];
 }
 
+/** @param {string} stack @returns {Action[]} */
+export function runningDeploymentActions(stack) {
+  if (!stackActions(stack).length) return [];
+  return [
+    {
+      name: 'Cancel deployment',
+      title: `Cancel the deployments of stack ${stack}`,
+      note: 'Services that were already updated continue with their update; the others stay as they are.',
+      words: () => ['stack', 'cancel', stack],
+    },
+  ];
+}
+
 /** @param {string} stack @param {number} number @returns {Action[]} */
 export function deploymentActions(stack, number) {
   if (!stackActions(stack).length) return [];

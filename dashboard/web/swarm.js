@@ -16,6 +16,7 @@ export function emptyTables() {
     'network',
     'secret',
     'config',
+    'deployment',
     'usage',
     'shortage',
     'finding',

@@ -24,6 +24,10 @@
  * @typedef {{id: string, service: string, slot: number, node: string, state: number, desired: number, at: number,
  *   version: number, image: string, cpu: number, memory: number, message: string}} Task
  *
+ * A deployment of a stack; `pending` has the services that a running one waits for.
+ * @typedef {{id: string, stack: string, number: number, state: string, converged: number, services: number, error: string,
+ *   pending: {name: string, summary: string, trouble: string}[]}} Deployment
+ *
  * @typedef {{id: string, total: number, free: number, subnets: string[], services: number, tasks: number,
  *   waits: string}} Usage
  *
@@ -50,7 +54,7 @@
  *   elections: number}} Sample
  *
  * @typedef {{daemon: Daemon, raft: Raft, cluster: Cluster, manager: Manager, node: SwarmNode, service: Service, network: Network,
- *   secret: Named, config: Named, usage: Usage, shortage: string[], finding: Finding[],
+ *   secret: Named, config: Named, deployment: Deployment, usage: Usage, shortage: string[], finding: Finding[],
  * sample: Sample, event: SwarmEvent,
  *   task: Task}} Rows
  */

@@ -11,31 +11,34 @@ use serde::Serialize;
 use skep_client::backend::Backend;
 use skep_proto::{
     skep::{
-        TaskSummary, WatchSummariesRequest, WatchSummariesResponse,
+        Deployment, TaskSummary, WatchSummariesRequest, WatchSummariesResponse,
         summaries_client::SummariesClient,
     },
     swarmkit::{
-        self, Meta, WatchActionKind, WatchRequest, object::Object as Of, watch_message::Event,
+        self, ListResourcesRequest, Meta, WatchActionKind, WatchRequest,
+        list_resources_request::Filters, object::Object as Of, watch_message::Event,
     },
 };
+use skep_resources::Typed as _;
 use tokio::time::sleep;
 use tonic::{Code, Status, transport::Channel};
 
 use super::{
-    Live, machines, rows,
+    Live, deployment, machines, rows,
     tables::{Kind, Phase, Tables},
 };
 
 /// Delay before a broken watch is opened again.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Kinds of objects that come from the store.
-const STORED: [Kind; 7] = [
+const STORED: [Kind; 8] = [
     Kind::Cluster,
     Kind::Node,
     Kind::Service,
     Kind::Network,
     Kind::Secret,
     Kind::Config,
+    Kind::Deployment,
     Kind::Task,
 ];
 
@@ -120,6 +123,9 @@ async fn list(backend: &Backend) -> Result<Vec<Of>, Status> {
         list_configs(ListConfigsRequest) -> configs as Config;
         list_tasks(ListTasksRequest) -> tasks as Task;
     }
+    let filters = Filters { kind: Deployment::KIND.to_owned(), ..Filters::default() };
+    let found = swarm.list_resources(ListResourcesRequest { filters: Some(filters) }).await?;
+    objects.extend(found.into_inner().resources.into_iter().map(Of::Resource));
     Ok(objects)
 }
 
@@ -132,6 +138,9 @@ fn identity(object: &Of) -> Option<(Kind, &str, Option<&Meta>)> {
         Of::Secret(secret) => (Kind::Secret, &secret.id, secret.meta.as_ref()),
         Of::Config(config) => (Kind::Config, &config.id, config.meta.as_ref()),
         Of::Task(task) => (Kind::Task, &task.id, task.meta.as_ref()),
+        Of::Resource(resource) if resource.kind == Deployment::KIND => {
+            (Kind::Deployment, &resource.id, resource.meta.as_ref())
+        }
         // Pages show none of these.
         Of::Volume(_) | Of::Resource(_) | Of::Extension(_) => return None,
     })
@@ -173,7 +182,12 @@ fn set(tables: &mut Tables, object: &Of) {
         Of::Secret(secret) => tables.set(kind, id, version, phase, &rows::secret(secret)),
         Of::Config(config) => tables.set(kind, id, version, phase, &rows::config(config)),
         Of::Task(task) => set_task(tables, &TaskSummary::of(task, WatchActionKind::default())),
-        Of::Volume(_) | Of::Resource(_) | Of::Extension(_) => {}
+        Of::Resource(resource) => {
+            if let Ok(deployment) = skep_resources::decode::<Deployment>(resource) {
+                tables.set(kind, id, version, phase, &deployment::row(&deployment));
+            }
+        }
+        Of::Volume(_) | Of::Extension(_) => {}
     }
 }
 

@@ -1,6 +1,7 @@
 //! What browsers know of the swarm: `tables` has it, `rows` makes it of objects, `follow`, `poll` and `timeline` keep it up to
 //! date, `history` has the last changes. Any number of browsers cost the daemon the same as one.
 
+mod deployment;
 mod findings;
 mod follow;
 mod history;

@@ -22,6 +22,8 @@ pub enum Kind {
     Network,
     Secret,
     Config,
+    /// A deployment of a stack.
+    Deployment,
     /// The addresses of a network.
     Usage,
     /// Networks that run out of addresses; one row.

@@ -226,7 +226,11 @@ export function overviewPage() {
         plot('Restarts', [{ name: 'restarts', level: 'bad', isCount: true, value: (sample) => sample.restarts }]),
         plot('Writes per second', [{ name: 'writes', level: 'plain', value: (sample) => sample.writes }]),
         plot('Elections', [{ name: 'elections', level: 'warn', isCount: true, value: (sample) => sample.elections }]),
-        h('a', { href: path('events', '', chosen('range') ? { range: chosen('range') } : {}) }, 'Events in this period'),
+        h(
+          'a',
+          { href: path('events', '', chosen('range') ? { range: chosen('range') } : {}) },
+          'Events in this period',
+        ),
       ),
       h(
         'div',

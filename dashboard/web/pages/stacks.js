@@ -1,8 +1,8 @@
 // Applications that were deployed from Compose files.
 
-/** @import {Service} from '../types.js' */
+/** @import {Deployment, Service} from '../types.js' */
 
-import { deploymentActions, stackActions } from '../actions.js';
+import { deploymentActions, runningDeploymentActions, stackActions } from '../actions.js';
 import { ask, jsonLines } from '../command.js';
 import { actionButton, rowActions } from '../dialog.js';
 import { h } from '../dom.js';
@@ -15,16 +15,27 @@ import { byName, count, table } from '../table.js';
 import { MINUTE, number } from '../words.js';
 import { SERVICE_COLUMNS } from './services.js';
 
-/** @typedef {{id: string, name: string, services: Service[]}} Stack */
+/** @typedef {{id: string, name: string, services: Service[], deployments: Deployment[]}} Stack */
 
 const stacks = computed((tables) => {
   const groups = grouped(tables.service.values(), (service) => service.stack);
   groups.delete('');
-  return [...groups].map(([name, services]) => ({ id: name, name, services: services.sort(byName) })).sort(byName);
+  const deployments = grouped(tables.deployment.values(), (deployment) => deployment.stack);
+  const stack = (/** @type {string} */ name) => ({
+    id: name,
+    name,
+    services: (groups.get(name) ?? []).sort(byName),
+    deployments: (deployments.get(name) ?? []).sort((a, b) => a.number - b.number),
+  });
+  return [...new Set([...groups.keys(), ...deployments.keys()])].map(stack).sort(byName);
 });
 
-/** The worst state of its services. @param {Stack} stack */
-function stateOf({ services }) {
+const isUnfinished = (/** @type {Deployment} */ { state }) => state === 'queued' || state === 'started';
+
+/** The state of its deployment, or else the worst state of its services. @param {Stack} stack */
+function stateOf({ services, deployments }) {
+  const running = deployments.find(isUnfinished);
+  if (running) return status('busy', `deploying ${running.converged}/${running.services}`);
   const levels = services.map((service) => serviceHealth(service).level);
   if (levels.includes('bad')) return status('bad', 'in trouble');
   if (levels.includes('busy')) return status('busy', 'changing');
@@ -72,16 +83,20 @@ export function stacksPage() {
   ];
 }
 
-/** As `skep stack history` prints it. @typedef {{id: string, ID: number, CreatedAt: string, Status: string, Services: number, Origin: string}} Deployment */
+/** As `skep stack history` prints it. @typedef {{id: string, ID: number, CreatedAt: string, Status: string, Services: number, Origin: string}} HistoryRow */
 
-/** @param {string} name @param {Service[]} services */
-function history(name, services) {
+/** @param {Stack} stack */
+function history({ name, services, deployments }) {
   // The times in it are relative.
-  const version = `${Math.max(...services.map((service) => service.updated))} ${Math.floor(now() / MINUTE)}`;
+  const version = [
+    Math.max(...services.map((service) => service.updated)),
+    Math.floor(now() / MINUTE),
+    ...deployments.map((deployment) => `${deployment.number}:${deployment.state}`),
+  ].join(' ');
   const { value, error } = ask(['stack', 'history', '--format=json', name], version, jsonLines);
-  /** @type {Deployment[]} */
-  const rows = (value ?? []).map((/** @type {Deployment} */ row) => ({ ...row, id: String(row.ID) }));
-  /** @type {import('../table.js').Column<Deployment>[]} */
+  /** @type {HistoryRow[]} */
+  const rows = (value ?? []).map((/** @type {HistoryRow} */ row) => ({ ...row, id: String(row.ID) }));
+  /** @type {import('../table.js').Column<HistoryRow>[]} */
   const columns = [
     { name: 'Number', rank: 1, width: '15%', cell: (row) => row.ID },
     { name: 'Deployed', rank: 1, width: '25%', cell: (row) => row.CreatedAt },
@@ -98,7 +113,31 @@ function history(name, services) {
     'Deployments',
     null,
     error && nothing(error),
-    value && table('Deployments', columns, rows, 'None is remembered.'),
+    value && table('Deployments', columns, rows, 'No deployments.'),
+  );
+}
+
+/** @type {import('../table.js').Column<Deployment['pending'][number] & {id: string}>[]} */
+const PENDING_COLUMNS = [
+  { name: 'Service', rank: 1, width: '30%', cell: (row) => row.name },
+  { name: 'Progress', rank: 1, width: '30%', cell: (row) => row.summary || 'waiting' },
+  { name: 'Message', rank: 2, width: '40%', cell: (row) => row.trouble },
+];
+
+/** The deployment that is running, or the last one if it has not succeeded. @param {Stack} stack */
+function progress({ name, deployments }) {
+  const [running, ...queued] = deployments.filter(isUnfinished);
+  const shown = running ?? deployments[deployments.length - 1];
+  if (!shown || (!running && !shown.error)) return null;
+  const title = `Deployment ${shown.number}`;
+  if (!running) return section(title, null, h('p', null, status('bad', shown.state), ' ', shown.error));
+  const waiting = queued.length ? `; ${number(queued.length)} more queued` : '';
+  const rows = running.pending.map((row) => ({ ...row, id: row.name }));
+  return section(
+    title,
+    rowActions(runningDeploymentActions(name)),
+    h('p', null, `${number(running.converged)} of ${number(running.services)} services converged${waiting}`),
+    table('Services that have not converged', PENDING_COLUMNS, rows, 'Starting.'),
   );
 }
 
@@ -108,7 +147,8 @@ export function stackPage(name) {
   if (!stack) return nothing('This stack does not exist (any more). ', h('a', { href: path('stacks') }, 'All stacks'));
   return [
     heading(name, stateOf(stack), ...stackActions(name).map((action) => actionButton(action))),
+    progress(stack),
     section('Services', null, table('Services', SERVICE_COLUMNS, stack.services)),
-    history(name, stack.services),
+    history(stack),
   ];
 }

@@ -3,7 +3,8 @@
 //! `writes` measures creates: rate, latency and CPU. `failover` measures how long writes pause when the leader is
 //! killed, stopped or cut off, and checks that no acknowledged write is lost. `scale` measures how fast services start
 //! on simulated workers, and the CPU per task, and checks that no healthy worker is lost and no task starts twice.
-//! `docker-api` measures what Docker's clients ask. `kv` compares the example key/value store with etcd. The clusters
+//! `docker-api` measures what Docker's clients ask, and `stacks` the commands for a large stack.
+//! `kv` compares the example key/value store with etcd. The clusters
 //! that it starts are stopped when it ends, even after an error.
 
 #![forbid(unsafe_code)]
@@ -15,6 +16,7 @@ mod kv;
 mod manager;
 mod process;
 mod scale;
+mod stacks;
 mod statistics;
 mod target;
 mod writes;
@@ -45,6 +47,8 @@ enum Command {
     Scale(scale::Scale),
     /// Measure Docker's Engine API: requests per second, latency, CPU and memory
     DockerApi(docker_api::DockerApi),
+    /// Measure the commands for a large stack
+    Stacks(stacks::Stacks),
     /// Compare the example key/value store with etcd: requests per second, latency and CPU
     Kv(kv::Kv),
     /// Run the simulated workers of `scale`
@@ -61,6 +65,7 @@ async fn main() -> ExitCode {
             Command::Failover(failover) => failover.run().await,
             Command::Scale(scale) => scale.run().await,
             Command::DockerApi(docker_api) => docker_api.run().await,
+            Command::Stacks(stacks) => stacks.run().await,
             Command::Kv(kv) => kv.run().await,
             Command::Workers(workers) => workers.run().await,
         }

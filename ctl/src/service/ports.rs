@@ -67,6 +67,10 @@ pub fn shown<'p>(ports: impl IntoIterator<Item = &'p PortConfig>) -> String {
 }
 
 fn short(text: &str) -> Result<Published, String> {
+    // Compose files may omit the protocol after the slash; on the command line it is a typo.
+    if text.ends_with('/') {
+        protocol("")?;
+    }
     let published = port::short(text)?;
     if published.address.is_some_and(|address| !address.is_unspecified()) {
         return Err("publishing on a single address is not supported; remove the address".into());

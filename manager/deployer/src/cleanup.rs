@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use skep_proto::{
-    skep::StackContent,
+    skep::{Deployment, StackContent},
     swarmkit::{Network, Service},
 };
 use skep_store::{By, Tables};
@@ -11,7 +11,7 @@ use skep_store::{By, Tables};
 use crate::{
     Write,
     content::payload_names,
-    history::{History, is_copy},
+    history::{FILE_ORIGIN, History, is_copy},
     names::file_name_of,
     payload::{Kind, Payload, StoredPayload},
     references::names_used,
@@ -23,6 +23,12 @@ use crate::{
 pub struct Unused {
     pub payloads: Vec<StoredPayload>,
     pub networks: Vec<Arc<Network>>,
+}
+
+/// Whether a deployment removes all that the stack does not need. Only a file says what is declared: the content that a rollback
+/// returns to may come from an older command line, which did not record that.
+pub fn removes_all_unused(deployment: &Deployment) -> bool {
+    deployment.prune && deployment.origin == FILE_ORIGIN
 }
 
 impl Unused {

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::{
     Refused, Swarm, Write,
-    cleanup::Unused,
+    cleanup::{Unused, removes_all_unused},
     content::name,
     history::{History, Packed, Record, configs, deployments, is_removed, is_unfinished},
     remove_stale,
@@ -191,8 +191,15 @@ fn finish(
         .and_then(|record| record.content(tables));
     if let Some(content) = content.filter(|_| outcome.state == DeploymentState::Complete) {
         writes.extend(
-            Unused::find(tables, &deployment.stack, &history, content, &[], deployment.prune)
-                .removals(),
+            Unused::find(
+                tables,
+                &deployment.stack,
+                &history,
+                content,
+                &[],
+                removes_all_unused(&deployment),
+            )
+            .removals(),
         );
     }
     writes.push(Write::Resource(skep_resources::put(tables, &deployment)?));

@@ -12,6 +12,7 @@ use skep_store::Tables;
 use crate::{
     Refused, Write,
     cleanup::Unused,
+    content::payload_names,
     history::{History, Packed, Record, configs, deployments, is_unfinished},
     plan::queue::live_content,
     rollout::finished,
@@ -47,7 +48,15 @@ pub fn clear(tables: &Tables, stack: &str) -> Result<Vec<Write>, Refused> {
     writes.extend(history.removals(tables, &dropped));
     writes.extend(history.incomplete_removals());
     let unused = Unused::find(tables, stack, &history, &content, &[], true);
-    writes.extend(Unused { networks: Vec::new(), ..unused }.removals());
+    // What no deployment has used may be declared by a file that another tool deploys.
+    let used: BTreeSet<_> = dropped
+        .iter()
+        .filter_map(|record| record.content(tables))
+        .flat_map(payload_names)
+        .collect();
+    let mut payloads = unused.payloads;
+    payloads.retain(|stored| used.contains(&(stored.payload.kind, stored.payload.name.clone())));
+    writes.extend(Unused { payloads, networks: Vec::new() }.removals());
     Ok(writes)
 }
 

@@ -26,6 +26,9 @@ use crate::{
 /// How many deployments of a stack are kept, besides older ones that a rollback may need.
 pub const DEPLOYMENTS_MAX: usize = 10;
 
+/// The origin of a deployment of a Compose file.
+pub(crate) const FILE_ORIGIN: &str = "file";
+
 /// A deployment in the history.
 pub struct Record {
     pub deployment: Deployment,

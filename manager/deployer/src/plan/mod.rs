@@ -27,10 +27,10 @@ use self::{
 };
 use crate::{
     Refused, Swarm, Write,
-    cleanup::Unused,
+    cleanup::{Unused, removes_all_unused},
     compare::{action, keep_what_files_lack, take_credentials, written_spec},
     content::{indexes, name, start_order},
-    history::{CONTENT_BYTES_MAX, History, Record},
+    history::{CONTENT_BYTES_MAX, FILE_ORIGIN, History, Record},
     names::STACK_LABEL,
     payload::{Kind, Payload},
     references::{Lookup, Target, by_id, rename},
@@ -101,7 +101,7 @@ pub fn plan(
     let (mut content, versions, origin) = match source {
         Some(Source::File(file)) => {
             let (content, versions) = from_file(tables, &stack, file, rng)?;
-            (content, versions, "file".to_owned())
+            (content, versions, FILE_ORIGIN.to_owned())
         }
         Some(Source::RollbackTo(number)) => {
             let (number, content) = from_history(tables, &stack, &history, number)?;
@@ -347,8 +347,8 @@ fn plan_removals(
     let record = &history.records[0];
     let Some(content) = record.content(tables) else { return };
     let created: Vec<&Payload> = versions.iter().map(|version| &version.payload).collect();
-    let Deployment { stack, prune, .. } = &record.deployment;
-    let unused = Unused::find(tables, stack, history, content, &created, *prune);
+    let (stack, prune) = (&record.deployment.stack, removes_all_unused(&record.deployment));
+    let unused = Unused::find(tables, stack, history, content, &created, prune);
     changes
         .payloads
         .extend(unused.payloads.iter().map(|stored| versions::removal(&stored.payload)));

@@ -75,9 +75,9 @@ pub fn queue(
         }
         Some(last) if !last.is_active() => {
             let Deployment { number, created_at, has_worked, has_copy, .. } = last.deployment;
-            let origin = last.deployment.origin.clone();
+
             new.deployment =
-                Deployment { number, created_at, has_worked, has_copy, origin, ..new.deployment };
+                Deployment { number, created_at, has_worked, has_copy, ..new.deployment };
             history.records[0] = new;
         }
         _ => {

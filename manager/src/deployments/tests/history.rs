@@ -92,3 +92,18 @@ async fn the_history_outlasts_its_configs_and_goes_with_the_stack() {
     remove(true).await;
     assert_eq!(world.store.view().count::<Resource>(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_secret_that_no_deployment_knows_survives_a_rollback_and_a_cleared_history() {
+    let world = World::new().await;
+    world.succeed(&version("app:1")).await;
+    world.succeed(&version("app:2")).await;
+    // As an older command line leaves a secret that the file declares and no service uses.
+    let unused = payload::new::<Secret>("unused".into(), &Some(secret("unused", "data"))).unwrap();
+    world.store.update(|tx| tx.create(unused)).await.unwrap();
+    deploy_as_predicted(&world, &rollback()).await;
+    assert!(world.named::<Secret>("unused").is_some());
+    let writes = skep_deployer::clear(&world.store.view(), "shop").unwrap();
+    assert!(world.deployer.apply(&writes).await.is_ok());
+    assert!(world.named::<Secret>("unused").is_some());
+}

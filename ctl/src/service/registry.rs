@@ -123,7 +123,8 @@ fn is_pinned_from(running: &str, name: &str) -> bool {
     name.digest.is_none() && running.digest.is_some_and(is_same)
 }
 
-fn image_of(task: &TaskSpec) -> Option<&str> {
+/// The image of a task, if it runs a container.
+pub fn image_of(task: &TaskSpec) -> Option<&str> {
     match &task.runtime {
         Some(Runtime::Container(container)) => Some(&container.image),
         _ => None,

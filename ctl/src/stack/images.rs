@@ -4,14 +4,14 @@ use std::collections::{BTreeSet, HashMap};
 
 use clap::ValueEnum;
 use skep_deployer::{content::name, references::container};
-use skep_proto::swarmkit::{Platform, ServiceSpec, task_spec::Runtime};
+use skep_proto::swarmkit::{Platform, ServiceSpec};
 use skep_stack::Objects;
 
 use super::list::services;
 use crate::{
     connect::Connection,
     errors::Failure,
-    service::registry::{Credentials, is_resolving_by_default, resolve_images},
+    service::registry::{Credentials, image_of, is_resolving_by_default, resolve_images},
 };
 
 /// The image of a service as its file has it. Docker's clients set the same label.
@@ -68,6 +68,7 @@ fn keep_equivalent_platforms(spec: &mut ServiceSpec, live: &ServiceSpec) {
         let known = platforms(spec).iter().filter(|platform| platform.os != "unknown");
         known.map(|platform| (platform.os.clone(), platform.architecture.clone())).collect()
     };
+    let image = |spec: &ServiceSpec| spec.task.as_deref().and_then(image_of).map(str::to_owned);
     let is_equivalent =
         image(spec) == image(live) && (platforms(live).is_empty() || known(spec) == known(live));
     if let Some(placement) =
@@ -90,13 +91,6 @@ pub fn add_credentials(objects: &mut Objects) -> Result<(), Failure> {
     Ok(())
 }
 
-fn image(spec: &ServiceSpec) -> Option<&str> {
-    match &spec.task.as_ref()?.runtime {
-        Some(Runtime::Container(container)) => Some(&container.image),
-        _ => None,
-    }
-}
-
 fn image_of_file(spec: &ServiceSpec) -> Option<&str> {
     spec.annotations.as_ref()?.labels.get(IMAGE_LABEL).map(String::as_str)
 }
@@ -110,7 +104,7 @@ fn platforms(spec: &ServiceSpec) -> &[Platform] {
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::swarmkit::{ContainerSpec, Placement, TaskSpec};
+    use skep_proto::swarmkit::{ContainerSpec, Placement, TaskSpec, task_spec::Runtime};
 
     use super::*;
 

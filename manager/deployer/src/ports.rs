@@ -2,34 +2,11 @@
 
 use std::collections::HashMap;
 
-use skep_proto::swarmkit::{PortConfig, Service, ServiceSpec, port_config::PublishMode};
+use skep_objects::ports::{asked, conflict, held, key};
+use skep_proto::swarmkit::{PortConfig, Service, ServiceSpec};
 use skep_store::Tables;
 
 use crate::{Refused, content::name, swarm::name_of};
-
-/// Whether two services cannot both publish these. A host port is bound only where a task runs.
-fn conflict(one: &PortConfig, other: &PortConfig) -> bool {
-    key(one) == key(other)
-        && [one, other].iter().any(|port| port.publish_mode() != PublishMode::Host)
-}
-
-fn key(port: &PortConfig) -> (i32, u32) {
-    (port.protocol, port.published_port)
-}
-
-/// The ports whose number a spec names.
-fn asked(spec: &ServiceSpec) -> impl Iterator<Item = &PortConfig> {
-    spec.endpoint
-        .iter()
-        .flat_map(|endpoint| &endpoint.ports)
-        .filter(|port| port.published_port != 0)
-}
-
-/// The ports that a service has asked for, or was given.
-fn held(service: &Service) -> impl Iterator<Item = &PortConfig> {
-    let given = service.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
-    service.spec.iter().flat_map(asked).chain(given.filter(|port| port.published_port != 0))
-}
 
 /// Whether a service has a port that `spec` needs.
 pub fn blocks(service: &Service, spec: &ServiceSpec) -> bool {

@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod names;
 pub mod network;
 pub mod node;
+pub mod ports;
 pub mod quote;
 pub mod service;
 pub mod task;

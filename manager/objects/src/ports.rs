@@ -1,0 +1,28 @@
+//! Which published ports a service has, and which of them conflict.
+
+use skep_proto::swarmkit::{PortConfig, Service, ServiceSpec, port_config::PublishMode};
+
+/// Whether two services cannot both publish these. A host port is bound only where a task runs.
+pub fn conflict(one: &PortConfig, other: &PortConfig) -> bool {
+    key(one) == key(other)
+        && [one, other].iter().any(|port| port.publish_mode() != PublishMode::Host)
+}
+
+/// The protocol and the published number.
+pub fn key(port: &PortConfig) -> (i32, u32) {
+    (port.protocol, port.published_port)
+}
+
+/// The ports whose number a spec names.
+pub fn asked(spec: &ServiceSpec) -> impl Iterator<Item = &PortConfig> {
+    spec.endpoint
+        .iter()
+        .flat_map(|endpoint| &endpoint.ports)
+        .filter(|port| port.published_port != 0)
+}
+
+/// The ports that a service has asked for, or was given.
+pub fn held(service: &Service) -> impl Iterator<Item = &PortConfig> {
+    let given = service.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+    service.spec.iter().flat_map(asked).chain(given.filter(|port| port.published_port != 0))
+}

@@ -68,7 +68,7 @@ fn five_thousand_services_are_within_the_limits() {
 }
 
 #[test]
-#[ignore = "measures time"]
+#[ignore = "measures time: cargo test -p skep-stack --test project linear -- --ignored --nocapture"]
 fn reading_takes_linear_time() {
     let seconds = [625, 2500, 10_000].map(|services| {
         let files = large_project(services);

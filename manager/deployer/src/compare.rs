@@ -74,6 +74,8 @@ pub fn has_spec(tables: &Tables, service: &Service, wanted: &ServiceSpec) -> boo
 /// Whether the service has the task of this spec. Others may have labelled it, or scaled it if it is no job; but not to 0.
 pub fn has_task(tables: &Tables, service: &Service, wanted: &ServiceSpec) -> bool {
     let (own, mut wanted) = (written_spec(tables, service), wanted.clone());
+    // A completed job keeps its old credentials.
+    take_credentials(&mut wanted);
     keep_what_files_lack(&mut wanted, &own);
     let is_scaled = matches!(own.mode, Some(Mode::Replicated(scaled)) if scaled.replicas > 0);
     own.task == wanted.task && (own.mode == wanted.mode || is_scaled)

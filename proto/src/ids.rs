@@ -45,9 +45,14 @@ impl Id {
 
     /// The id as text.
     pub fn as_str(&self) -> &str {
-        // Ids contain checked ASCII only. `MIN` and `MAX` are bounds without a text.
-        let len = usize::from(self.bytes[ID_MAX_LEN]);
-        std::str::from_utf8(self.bytes.get(..len).unwrap_or_default()).unwrap_or_default()
+        // Ids contain checked ASCII only.
+        std::str::from_utf8(self.as_bytes()).unwrap_or_default()
+    }
+
+    /// The bytes of the text. `MIN` and `MAX` have none.
+    #[inline]
+    pub fn as_bytes(&self) -> &[u8] {
+        self.bytes.get(..usize::from(self.bytes[ID_MAX_LEN])).unwrap_or_default()
     }
 
     /// From text that is not longer than an id.

@@ -37,7 +37,10 @@ impl Key {
 
     /// The key of exactly this text.
     pub fn exact(text: &str) -> Key {
-        let text = text.as_bytes();
+        Key::of_bytes(text.as_bytes())
+    }
+
+    fn of_bytes(text: &[u8]) -> Key {
         let mut bytes = [0; SIZE];
         if text.len() <= WHOLE_MAX {
             bytes[..text.len()].copy_from_slice(text);
@@ -63,7 +66,7 @@ impl Key {
 
     /// The key of an id.
     pub fn id(id: Id) -> Key {
-        Key::exact(id.as_str())
+        Key::of_bytes(id.as_bytes())
     }
 
     /// The first and last possible key of text with this prefix.

@@ -155,6 +155,10 @@ pub(crate) mod sealed {
         fn scans_all(_: &By) -> bool {
             false
         }
+        /// Whether all candidates match, so that they need no test.
+        fn is_exact(_: &By) -> bool {
+            false
+        }
         /// The ids of all matching objects, and possibly others. `None` if no index helps.
         fn candidates(&self, by: &By) -> Option<Ids<'_>>;
     }

@@ -1,7 +1,7 @@
 //! All objects at one point in time. Cloning is O(1) and shares all data. A change copies only what it touches, and
 //! only if a clone still shares it.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use imbl::OrdMap;
 use skep_proto::{
@@ -92,23 +92,39 @@ impl Tables {
                 ),
             },
             By::Or(any) => {
-                let ids: BTreeSet<Id> = any
-                    .into_iter()
-                    .flat_map(|by| self.find::<T>(by))
-                    .filter_map(|object| object.id().parse().ok())
-                    .collect();
-                Box::new(ids.into_iter().filter_map(|id| table.objects.get(&id)))
+                let mut found: Vec<_> = any.into_iter().flat_map(|by| self.find::<T>(by)).collect();
+                found.sort_unstable_by(|a, b| a.id().cmp(b.id()));
+                found.dedup_by(|a, b| Arc::ptr_eq(a, b));
+                Box::new(found.into_iter())
             }
             by if T::Indexes::scans_all(&by) => {
                 Box::new(table.objects.values().filter(move |object| object.matches(&by)))
             }
             by => match table.indexes.candidates(&by) {
                 None => Box::new(std::iter::empty()),
+                Some(ids) if T::Indexes::is_exact(&by) => {
+                    Box::new(ids.filter_map(|id| table.objects.get(&id)))
+                }
                 Some(ids) => Box::new(
                     ids.filter_map(|id| table.objects.get(&id))
                         .filter(move |object| object.matches(&by)),
                 ),
             },
+        }
+    }
+
+    /// The number of matching objects, or `limit` if there are more. One that matches several conditions counts for each.
+    pub fn count_up_to<T: Object>(&self, by: By, limit: usize) -> usize {
+        match by {
+            By::All => self.count::<T>().min(limit),
+            By::Or(any) => any.into_iter().fold(0, |sum, by| match limit - sum {
+                0 => sum,
+                left => sum + self.count_up_to::<T>(by, left),
+            }),
+            by if T::Indexes::is_exact(&by) => {
+                T::table(self).indexes.candidates(&by).map_or(0, |ids| ids.take(limit).count())
+            }
+            by => self.find::<T>(by).take(limit).count(),
         }
     }
 

@@ -595,6 +595,9 @@ fn check_indexes(tables: &Tables) {
         let expected: Vec<&str> =
             tables.all::<T>().filter(|o| o.matches(by)).map(|o| o.id()).collect();
         assert_eq!(found, expected, "{} by {by:?}", T::KIND);
+        if !matches!(by, By::Or(_)) {
+            assert_eq!(tables.count_up_to::<T>(by.clone(), 2), found.len().min(2), "{by:?}");
+        }
         if !by.applies_to(T::KIND) && *by != By::Or(Vec::new()) {
             assert!(found.is_empty(), "{} by {by:?}", T::KIND);
         }

@@ -26,6 +26,7 @@ use crate::{
 
 /// Pause before the managers are asked again whether something is still used.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const FIRST_POLL_DELAY: Duration = Duration::from_millis(20);
 /// How long secrets, configs and networks may be used after their services were removed: the managers tell the tasks to stop in
 /// a moment.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -130,7 +131,8 @@ impl Remove {
                     hint: format!("run 'skep stack rm {stack}' again to remove the rest"),
                 });
             }
-            sleep(POLL_INTERVAL).await;
+            // Most tasks stop at once, so the first pauses are short.
+            sleep((started.elapsed() / 2).clamp(FIRST_POLL_DELAY, POLL_INTERVAL)).await;
         }
     }
 }

@@ -1,8 +1,9 @@
 //! Nodes: what runs on them.
 
 use skep_proto::{
+    lost_nodes::held_reason,
     pairing,
-    swarmkit::{Node, NodeDescription, NodeRole},
+    swarmkit::{Node, NodeDescription, NodeRole, node_status::State},
 };
 use skep_store::Tables;
 
@@ -16,6 +17,12 @@ pub const GOSSIP_PORT: u16 = 7946;
 pub fn is_ours(description: Option<&NodeDescription>) -> bool {
     let engine = description.and_then(|description| description.engine.as_ref());
     engine.is_some_and(|engine| engine.engine_version.starts_with(OURS))
+}
+
+/// Whether the node is down or silent, so that its last reports say nothing.
+pub fn is_lost(node: &Node) -> bool {
+    held_reason(node).is_some()
+        || node.status.as_ref().is_some_and(|status| status.state() == State::Down)
 }
 
 /// Whether this is the node of a daemon that is paired with an engine, whose node stands for the machine.

@@ -2,8 +2,7 @@
 
 use skep_proto::{
     ids::TaskId,
-    lost_nodes::held_reason,
-    swarmkit::{Node, Task, TaskState, TaskStatus, node_status::State, task_spec::Runtime},
+    swarmkit::{Node, Task, TaskState, TaskStatus, task_spec::Runtime},
 };
 use skep_store::Tables;
 
@@ -65,10 +64,7 @@ pub fn is_on_worker(task: &Task) -> bool {
 
 /// Whether the task's node is down or silent, so that the task's last report says nothing.
 pub fn is_on_lost_node(tables: &Tables, task: &Task) -> bool {
-    tables.get_text::<Node>(&task.node_id).is_some_and(|node| {
-        held_reason(node).is_some()
-            || node.status.as_ref().is_some_and(|status| status.state() == State::Down)
-    })
+    tables.get_text::<Node>(&task.node_id).is_some_and(|node| crate::node::is_lost(node))
 }
 
 /// Whether the task belongs to a run of a job.

@@ -117,13 +117,7 @@ impl ControlService {
 
     /// How many objects a question to an index visits, as far as [`query`](Self::query) needs to know.
     fn visits<T: Object>(&self, by: By) -> usize {
-        let view = self.store.view();
-        let any = match by {
-            By::All => return view.count::<T>(),
-            By::Or(any) => any,
-            by => vec![by],
-        };
-        any.into_iter().flat_map(|by| view.find::<T>(by)).take(INLINE_VISITS_MAX + 1).count()
+        self.store.view().count_up_to::<T>(by, INLINE_VISITS_MAX + 1)
     }
 
     /// Runs one transaction. When the future is dropped the write may still happen.

@@ -1,6 +1,6 @@
 //! Tasks: made by the control loops, here only seen and removed.
 
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap};
 
 use skep_proto::{
     ids::TaskId,
@@ -80,19 +80,19 @@ fn admits(tables: &Tables, filters: &Filters, task: &Task) -> bool {
     any_or_empty(&filters.service_ids, &task.service_id)
         && any_or_empty(&filters.node_ids, &task.node_id)
         && any_or_empty(&filters.desired_states, &task.desired_state)
-        && (filters.runtimes.is_empty()
-            || filters.runtimes.contains(&runtime(task.spec.as_deref())))
+        && needs_runtime(task.spec.as_deref(), &filters.runtimes)
         && (!filters.up_to_date || up_to_date(tables, task))
 }
 
-/// The name of the runtime that a task needs, in lower case.
-pub(super) fn runtime(spec: Option<&TaskSpec>) -> String {
-    match spec.and_then(|spec| spec.runtime.as_ref()) {
+/// Whether a task needs one of these runtimes, which are in lower case. Without any, every task does.
+pub(super) fn needs_runtime(spec: Option<&TaskSpec>, runtimes: &[String]) -> bool {
+    let needed: Cow<str> = match spec.and_then(|spec| spec.runtime.as_ref()) {
         Some(Runtime::Container(_)) => "container".into(),
         Some(Runtime::Attachment(_)) => "attachment".into(),
-        Some(Runtime::Generic(generic)) => generic.kind.to_lowercase(),
-        None => String::new(),
-    }
+        Some(Runtime::Generic(generic)) => generic.kind.to_lowercase().into(),
+        None => "".into(),
+    };
+    runtimes.is_empty() || runtimes.iter().any(|runtime| *runtime == needed)
 }
 
 /// The task is what its service asks for now. How an image is pulled does not count: the container is the same.

@@ -150,6 +150,11 @@ impl IndexSet<Task> for TaskIndexes {
         matches!(by, By::DesiredState(_) | By::TaskState(_))
     }
 
+    fn is_exact(by: &By) -> bool {
+        // A key holds an id completely.
+        matches!(by, By::Service(_) | By::Slot(..) | By::Node(_))
+    }
+
     fn candidates(&self, by: &By) -> Option<Ids<'_>> {
         Some(match by {
             By::Name(name) => {

@@ -65,7 +65,7 @@ pub(super) async fn list(
         bounded(runtimes.len(), "runtimes")?;
         let services = filter.list::<Service>(tables, own_labels, |service| {
             let task = service.spec.as_ref().and_then(|spec| spec.task.as_deref());
-            runtimes.is_empty() || runtimes.contains(&task::runtime(task))
+            task::needs_runtime(task, runtimes)
         });
         Ok(services.into_iter().map(as_written).collect())
     };

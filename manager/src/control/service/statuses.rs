@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use skep_objects::task::is_on_lost_node;
+use skep_objects::{node::is_lost, task::is_on_lost_node};
 use skep_orchestrator::{is_current_run, is_eligible};
 use skep_proto::{
     ids::ServiceId,
@@ -36,7 +36,11 @@ pub(in super::super) async fn statuses(
     let count = move |tables: &Tables| {
         // Each service is counted once, however often it is asked for.
         let mut counted: HashMap<&str, ServiceStatus> = HashMap::new();
-        let mut one = |id| counted.entry(id).or_insert_with(|| status(tables, id)).clone();
+        // For a long list, one look at all nodes is cheaper than a lookup for each task.
+        let may_be_lost =
+            asked < tables.count::<Node>() || tables.all::<Node>().any(|node| is_lost(node));
+        let mut one =
+            |id| counted.entry(id).or_insert_with(|| count_tasks(tables, id, may_be_lost)).clone();
         Ok(request.services.iter().map(|id| one(id.as_str())).collect())
     };
     let statuses = control.query(visits, count).await?;
@@ -45,6 +49,11 @@ pub(in super::super) async fn statuses(
 
 /// The status of one service, as every list and explanation gives it.
 pub(crate) fn status(tables: &Tables, id: &str) -> ServiceStatus {
+    count_tasks(tables, id, true)
+}
+
+/// `may_be_lost` is false if no node is lost.
+fn count_tasks(tables: &Tables, id: &str, may_be_lost: bool) -> ServiceStatus {
     let mut status = ServiceStatus { service_id: id.to_owned(), ..Default::default() };
     let Some(service) = tables.get_text::<Service>(id) else { return status };
     let Ok(typed) = id.parse::<ServiceId>() else { return status };
@@ -69,8 +78,8 @@ pub(crate) fn status(tables: &Tables, id: &str) -> ServiceStatus {
     }
     for task in tables.find::<Task>(By::Service(typed)).filter(|t| is_current_run(service, t)) {
         let state = task.status.as_ref().map_or(0, |status| status.state);
-        status.running_tasks +=
-            u64::from(state == TaskState::Running as i32 && !is_on_lost_node(tables, task));
+        let is_lost = || may_be_lost && is_on_lost_node(tables, task);
+        status.running_tasks += u64::from(state == TaskState::Running as i32 && !is_lost());
         status.completed_tasks += u64::from(state == TaskState::Complete as i32);
         if wanted_state == Some(task.desired_state) {
             nodes.insert(&task.node_id);

@@ -11,10 +11,15 @@ use axum::{
 use skep_proto::swarmkit::{self, ListTasksRequest, TaskState, list_tasks_request::Filters};
 
 use super::{
-    Context, error::ApiError, find::find, list, parameters::Parameters, reply::Json,
+    Context,
+    error::ApiError,
+    find::{Named, find},
+    list,
+    parameters::Parameters,
+    reply::Json,
     version::ApiVersion,
 };
-use crate::shapes::TaskShapes;
+use crate::{backend::Swarm, shapes::TaskShapes};
 
 const FILTERS: [&str; 8] =
     ["id", "name", "label", "service", "node", "desired-state", "runtime", "_up-to-date"];
@@ -42,7 +47,7 @@ async fn list(
         asked.runtimes.push("container".into());
     }
     for service in filters.values("service") {
-        asked.service_ids.push(find::<swarmkit::Service>(&mut swarm, &service).await?.id);
+        asked.service_ids.push(service_id(&context, &mut swarm, service).await?);
     }
     for node in filters.values("node") {
         asked.node_ids.push(find::<swarmkit::Node>(&mut swarm, &node).await?.id);
@@ -61,6 +66,22 @@ async fn list(
         list::json(tasks.iter().map(|task| shapes.shape(task)))
     })
     .await
+}
+
+/// The ID of the service that a filter names. Clients poll with full IDs. The leader finds those in its own store without a
+/// read barrier, which the list that follows has anyway.
+async fn service_id(
+    context: &Context,
+    swarm: &mut Swarm,
+    given: String,
+) -> Result<String, ApiError> {
+    if context.backend.leading().is_some() {
+        let mut own = context.backend.stale().control();
+        if let Ok(Some(_)) = <swarmkit::Service as Named>::get(&mut own, &given).await {
+            return Ok(given);
+        }
+    }
+    Ok(find::<swarmkit::Service>(swarm, &given).await?.id)
 }
 
 async fn inspect(

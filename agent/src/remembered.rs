@@ -85,7 +85,7 @@ pub async fn keep(path: PathBuf, remotes: Arc<Remotes>) {
         let list = lists.borrow_and_update().clone();
         if !list.is_empty() {
             let path = path.clone();
-            match tokio::task::spawn_blocking(move || save(&path, &list)).await {
+            match skep_host::spawn_blocking(move || save(&path, &list)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::warn!(%error, "the list of managers could not be saved"),
                 Err(_) => return,

@@ -8,7 +8,7 @@ use std::{
 
 use rustls::time_provider::TimeProvider;
 use rustls_pki_types::UnixTime;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 
 /// Maximum time until [`Clock::sleep_until`] checks the clock again, to notice a system clock that was set forward.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -24,6 +24,8 @@ enum Source {
     Shifted(Arc<watch::Sender<Duration>>),
     /// Stands still until it is advanced.
     Manual(Arc<watch::Sender<SystemTime>>),
+    /// Whatever the function returns.
+    Function(Arc<dyn Fn() -> SystemTime + Send + Sync>),
 }
 
 impl Clock {
@@ -42,19 +44,33 @@ impl Clock {
         Clock(Source::Shifted(Arc::new(watch::Sender::new(offset))))
     }
 
+    /// A clock that reads the time from a function. It must run at the pace of tokio's timers, and may jump.
+    pub fn from_fn(now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Clock {
+        Clock(Source::Function(Arc::new(now)))
+    }
+
     /// The current time.
     pub fn now(&self) -> SystemTime {
         match &self.0 {
             Source::System => SystemTime::now(),
             Source::Shifted(offset) => SystemTime::now() + *offset.borrow(),
             Source::Manual(now) => *now.borrow(),
+            Source::Function(now) => now(),
         }
     }
 
-    /// Advances a manual or shifted clock, and wakes its sleepers. No effect on the system clock.
+    /// The time that has passed since an instant at which this clock showed `then`, whether or not it was set since.
+    pub fn elapsed(&self, then: SystemTime, instant: Instant) -> Duration {
+        match &self.0 {
+            Source::Manual(now) => now.borrow().duration_since(then).unwrap_or_default(),
+            _ => instant.elapsed(),
+        }
+    }
+
+    /// Advances a manual or shifted clock, and wakes its sleepers. No effect on other clocks.
     pub fn advance(&self, by: Duration) {
         match &self.0 {
-            Source::System => {}
+            Source::System | Source::Function(_) => {}
             Source::Shifted(offset) => offset.send_modify(|o| *o += by),
             Source::Manual(now) => now.send_modify(|n| *n += by),
         }
@@ -71,7 +87,7 @@ impl Clock {
             }
             match &self.0 {
                 Source::Manual(_) => moved.wait().await,
-                Source::System | Source::Shifted(_) => {
+                Source::System | Source::Shifted(_) | Source::Function(_) => {
                     let _ = tokio::time::timeout(left.min(RECHECK_INTERVAL), moved.wait()).await;
                 }
             }
@@ -93,7 +109,7 @@ enum ClockChange {
 impl ClockChange {
     fn of(source: &Source) -> ClockChange {
         match source {
-            Source::System => ClockChange::Never,
+            Source::System | Source::Function(_) => ClockChange::Never,
             Source::Shifted(offset) => ClockChange::Offset(offset.subscribe()),
             Source::Manual(now) => ClockChange::Time(now.subscribe()),
         }

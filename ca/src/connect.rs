@@ -12,10 +12,8 @@ use std::{
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
-use tokio::{
-    io::AsyncBufReadExt as _,
-    net::{TcpStream, UnixStream},
-};
+use skep_host::net::Stream;
+use tokio::io::AsyncBufReadExt as _;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::transport::{Channel, Endpoint};
 
@@ -90,9 +88,9 @@ impl Dial {
         addr: &str,
     ) -> impl tower::Service<
         Uri,
-        Response = TokioIo<TlsStream<TcpStream>>,
+        Response = TokioIo<TlsStream<Stream>>,
         Error = io::Error,
-        Future = impl Future<Output = io::Result<TokioIo<TlsStream<TcpStream>>>> + Send + use<>,
+        Future = impl Future<Output = io::Result<TokioIo<TlsStream<Stream>>>> + Send + use<>,
     > + Send
     + use<> {
         let addr: Arc<str> = addr.into();
@@ -101,9 +99,11 @@ impl Dial {
             let (addr, dial) = (Arc::clone(&addr), dial.clone());
             async move {
                 let connecting = async {
-                    let tcp = TcpStream::connect(&*addr).await?;
-                    tcp.set_nodelay(true)?;
-                    tcp_timeout::set(&tcp)?;
+                    let tcp = Stream::connect(&addr).await?;
+                    if let Stream::Tcp(tcp) = &tcp {
+                        tcp.set_nodelay(true)?;
+                        tcp_timeout::set(tcp)?;
+                    }
                     let connector = TlsConnector::from(dial.tls);
                     let connected = connector.connect(dial.name.server_name(), tcp).await;
                     let mut stream = connected.map_err(distrust::explain)?;
@@ -122,7 +122,7 @@ impl Dial {
 /// Waits until the manager has accepted this node's certificate. With TLS 1.3 the handshake ends here before that, and
 /// what fails then would look like any broken connection. HTTP/2 servers send their settings unasked; if one does not,
 /// the connection is used all the same.
-async fn accepted(stream: &mut TlsStream<TcpStream>) -> io::Result<()> {
+async fn accepted(stream: &mut TlsStream<Stream>) -> io::Result<()> {
     match tokio::time::timeout(FIRST_BYTES_TIMEOUT, stream.fill_buf()).await {
         Ok(Ok([])) => Err(io::Error::new(
             io::ErrorKind::UnexpectedEof,
@@ -138,7 +138,7 @@ pub fn unix(path: &Path) -> Channel {
     let path: PathBuf = path.to_owned();
     let connector = tower::service_fn(move |_: Uri| {
         let path = path.clone();
-        async move { io::Result::Ok(TokioIo::new(UnixStream::connect(path).await?)) }
+        async move { io::Result::Ok(TokioIo::new(Stream::connect_unix(&path).await?)) }
     });
     Endpoint::from_static("http://control.sock").connect_with_connector_lazy(connector)
 }
@@ -150,7 +150,7 @@ pub fn unix_tls(path: &Path) -> Channel {
     let connector = tower::service_fn(move |_: Uri| {
         let (path, tls) = (path.clone(), Arc::clone(&tls));
         async move {
-            let stream = UnixStream::connect(path).await?;
+            let stream = Stream::connect_unix(&path).await?;
             let connecting =
                 TlsConnector::from(tls).connect(PeerName::Manager.server_name(), stream);
             io::Result::Ok(TokioIo::new(connecting.await?))

@@ -19,6 +19,8 @@ use crate::{
 
 /// Maximum length of a CSR. One with an 8192-bit RSA key takes 3 KiB.
 const CSR_LEN_MAX: usize = 16 << 10;
+/// The most frequent length of an ECDSA signature on P-256 in DER.
+const P256_SIGNATURE_LEN: usize = 71;
 const CSR_LABEL: &str = "CERTIFICATE REQUEST";
 pub(crate) const PKCS8_LABEL: &str = "PRIVATE KEY";
 const SEC1_LABEL: &str = "EC PRIVATE KEY";
@@ -164,7 +166,12 @@ impl NodeKey {
     /// Signs `SEQUENCE { body, algorithm, signature over body }`, the common structure of certificates and requests.
     pub(crate) fn sign(&self, body: &[u8]) -> Result<Vec<u8>, KeyError> {
         let algorithm = self.signature_algorithm()?;
-        let signature = self.signer()?.sign(body).map_err(|_| KeyError::Provider)?;
+        let sign = || self.signer()?.sign(body).map_err(|_| KeyError::Provider);
+        let mut signature = sign()?;
+        // A simulation cannot seed the provider's random numbers, so they must not decide the size of any message.
+        while skep_host::simulated::current().is_some() && signature.len() != P256_SIGNATURE_LEN {
+            signature = sign()?;
+        }
         Ok(yasna::construct_der(|writer| {
             writer.write_sequence(|fields| {
                 fields.next().write_der(body);

@@ -148,7 +148,7 @@ pub async fn renew(
     if let Some(key_file) = key_file {
         let (key_file, enrolled) = (key_file.clone(), enrolled.clone());
         let write = move || key_file.replace_credentials(enrolled.credentials, Some(enrolled.kek));
-        tokio::task::spawn_blocking(write).await.expect("writing a key file does not panic")?;
+        skep_host::spawn_blocking(write).await.expect("writing a key file does not panic")?;
     }
     security.replace_credentials(enrolled.credentials)?;
     match expected {

@@ -259,10 +259,10 @@ impl std::fmt::Debug for RootCa {
     }
 }
 
-/// 20 random bytes as a positive number.
+/// A random positive number that takes exactly 20 bytes.
 fn random_serial() -> [u8; SERIAL_LEN] {
     let mut serial = [0; SERIAL_LEN];
     aws_lc_rs::rand::fill(&mut serial).expect("the system's random source works");
-    serial[0] &= 0x7f;
+    serial[0] = serial[0] & 0x7f | 0x40;
     serial
 }

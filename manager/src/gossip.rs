@@ -20,11 +20,12 @@ use std::{
 };
 
 use futures::{FutureExt as _, future::BoxFuture};
+use skep_host::net::Listener;
 use skep_objects::node::{GOSSIP_PORT, is_ours};
 use skep_proto::{skep::GossipPort, swarmkit::Node};
 use skep_raft_group::RaftGroup;
 use skep_store::{Commit, Event, Kind, Selector, Store, View, Watcher};
-use tokio::{net::TcpListener, sync::watch, time::sleep};
+use tokio::{sync::watch, time::sleep};
 use tracing::info;
 
 /// Pause before a retry while there is no leader.
@@ -68,7 +69,7 @@ pub async fn run(
             None => {
                 if serving.is_none() {
                     // It fails while another program has the port.
-                    let listener = TcpListener::bind((own, GOSSIP_PORT)).await.ok();
+                    let listener = Listener::bind((own, GOSSIP_PORT).into()).await.ok();
                     serving = listener.map(|l| relay::serve(l, store.clone()).boxed());
                 }
                 let port = match serving.is_some() {

@@ -55,7 +55,7 @@ impl QueryPool {
         let turn = self.room.clone().acquire_owned().await.map_err(closed)?;
         let view = self.store.view();
         // The turn is held until the query ends, even if the caller has gone.
-        let computing = tokio::task::spawn_blocking(move || (compute(view), turn));
+        let computing = skep_host::spawn_blocking(move || (compute(view), turn));
         let (answer, turn) = computing.await.map_err(|error| {
             Status::internal(format!("the answer could not be computed: {error}"))
         })?;

@@ -6,18 +6,17 @@
 use std::{
     convert::Infallible,
     io,
-    path::Path,
+    path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
 use http::{Request, Response};
-use tokio::{
-    io::AsyncReadExt as _,
-    net::{UnixListener, UnixStream},
-    sync::Semaphore,
-    task::JoinSet,
+use skep_host::{
+    net::{Listener, Stream},
+    simulated,
 };
+use tokio::{io::AsyncReadExt as _, sync::Semaphore, task::JoinSet};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
@@ -44,23 +43,36 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A bound control socket that does not serve yet. Its file is removed when the value is dropped or serving ends.
 pub struct ControlSocket {
-    listener: UnixListener,
+    listener: Listener,
     tls: Arc<dyn ServerTls>,
     stats: Arc<ListenerStats>,
-    file: SocketFile,
+    path: PathBuf,
+    /// A simulated socket has none.
+    _file: Option<SocketFile>,
 }
 
 impl ControlSocket {
     /// Creates the socket with mode 0600, replacing a stale one. Before the node has a certificate, only plain HTTP/2
     /// is accepted.
     pub fn bind(path: impl AsRef<Path>, tls: Arc<dyn ServerTls>) -> Result<Self, BindError> {
-        let (listener, file) = SocketFile::bind(path.as_ref(), None)?;
-        Ok(Self { listener, tls, stats: Arc::default(), file })
+        let path = path.as_ref().to_owned();
+        let (listener, file) = match simulated::current() {
+            Some(host) => {
+                let listener = host.listen(&path.to_string_lossy());
+                let failed = |source| BindError::Io { path: path.clone(), source };
+                (Listener::Simulated(listener.map_err(failed)?), None)
+            }
+            None => {
+                let (listener, file) = SocketFile::bind(&path, None)?;
+                (Listener::Unix(listener), Some(file))
+            }
+        };
+        Ok(Self { listener, tls, stats: Arc::default(), path, _file: file })
     }
 
     /// The path of the socket.
     pub fn path(&self) -> &Path {
-        self.file.path()
+        &self.path
     }
 
     /// The listener's counters. They remain valid while [`serve`](Self::serve) runs.
@@ -120,7 +132,7 @@ impl ControlSocket {
 }
 
 async fn serve_one<S>(
-    mut stream: UnixStream,
+    mut stream: Stream,
     tls: Arc<dyn ServerTls>,
     service: S,
     stop: CancellationToken,

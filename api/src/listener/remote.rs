@@ -13,12 +13,8 @@ use futures::{FutureExt as _, future::BoxFuture};
 use http::{Request, Response};
 use rustls::server::Acceptor;
 use skep_ca::tcp_timeout;
-use tokio::{
-    net::{TcpListener, TcpStream},
-    runtime::Handle,
-    sync::Semaphore,
-    task::JoinSet,
-};
+use skep_host::net::{Listener, Stream};
+use tokio::{net::TcpStream, runtime::Handle, sync::Semaphore, task::JoinSet};
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tonic::body::Body;
@@ -52,7 +48,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A bound listener that does not serve yet.
 pub struct RemoteListener {
-    listener: TcpListener,
+    listener: Listener,
     tls: Arc<dyn ServerTls>,
     stats: Arc<ListenerStats>,
     raft_runtime: Option<Handle>,
@@ -61,8 +57,10 @@ pub struct RemoteListener {
 impl RemoteListener {
     /// Binds `addr`; port 0 chooses a free one. Nothing is answered before [`serve`](Self::serve).
     pub async fn bind(addr: SocketAddr, tls: Arc<dyn ServerTls>) -> io::Result<Self> {
-        let listener = TcpListener::bind(addr).await?;
-        rustix::net::listen(&listener, BACKLOG)?;
+        let listener = Listener::bind(addr).await?;
+        if let Listener::Tcp(listener) = &listener {
+            rustix::net::listen(listener, BACKLOG)?;
+        }
         Ok(Self { listener, tls, stats: Arc::default(), raft_runtime: None })
     }
 
@@ -121,7 +119,7 @@ impl RemoteListener {
                     continue;
                 }
             };
-            if fd_limit::is_reserved(&stream) {
+            if matches!(&stream, Stream::Tcp(socket) if fd_limit::is_reserved(socket)) {
                 self.stats.turned_away.fetch_add(1, Relaxed);
                 tracing::warn!(
                     %from,
@@ -160,7 +158,7 @@ struct ConnectionLimits {
 
 /// A connection after its handshake.
 struct Secured<'a> {
-    stream: TlsStream<TcpStream>,
+    stream: TlsStream<Stream>,
     place: Place<'a>,
     claims_raft: bool,
 }
@@ -169,7 +167,7 @@ impl ConnectionLimits {
     /// Returns the future that serves the connection, if it may be opened.
     async fn accept<S>(
         self,
-        stream: TcpStream,
+        stream: Stream,
         from: SocketAddr,
         service: S,
         stop: CancellationToken,
@@ -227,12 +225,11 @@ impl ConnectionLimits {
         Some(serving.map(|()| drop(anonymous)).boxed())
     }
 
-    async fn handshake(&self, stream: TcpStream, from: SocketAddr) -> Option<Secured<'_>> {
-        if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%from, "TCP_NODELAY not set: {error}");
-        }
-        if let Err(error) = tcp_timeout::set(&stream) {
-            tracing::debug!(%from, "TCP timeouts not set: {error}");
+    async fn handshake(&self, stream: Stream, from: SocketAddr) -> Option<Secured<'_>> {
+        if let Stream::Tcp(socket) = &stream
+            && let Err(error) = tcp_timeout::set(socket).and_then(|()| socket.set_nodelay(true))
+        {
+            tracing::debug!(%from, "TCP options not set: {error}");
         }
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream);
         let hello = self.in_time(from, hello).await?;
@@ -278,16 +275,14 @@ impl ConnectionLimits {
 }
 
 /// Has another runtime wait for the socket.
-fn move_socket(socket: &mut TcpStream, to: &Handle) -> io::Result<()> {
+fn move_socket(stream: &mut Stream, to: &Handle) -> io::Result<()> {
+    let Stream::Tcp(socket) = stream else { return Ok(()) };
     let _entered = to.enter();
     *socket = TcpStream::from_std(socket.as_fd().try_clone_to_owned()?.into())?;
     Ok(())
 }
 
-fn caller(
-    stream: &TlsStream<TcpStream>,
-    from: SocketAddr,
-) -> Result<Caller, subject::SubjectError> {
+fn caller(stream: &TlsStream<Stream>, from: SocketAddr) -> Result<Caller, subject::SubjectError> {
     let (_, session) = stream.get_ref();
     match session.peer_certificates().and_then(<[_]>::first) {
         Some(certificate) => subject::caller(certificate, from.to_string()),

@@ -93,7 +93,7 @@ pub(super) async fn rewrite_snapshot(
         return Ok(message);
     };
     let rewriting = move || payloads.snapshot(data, &membership);
-    let data = match tokio::task::spawn_blocking(rewriting).await {
+    let data = match skep_host::spawn_blocking(rewriting).await {
         Ok(rewritten) => rewritten.map_err(|error| damaged("snapshot", &*error))?,
         Err(error) => return Err(Status::internal(error.to_string())),
     };

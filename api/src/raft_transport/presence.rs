@@ -3,8 +3,9 @@
 
 use std::{io::ErrorKind, time::Duration};
 
+use skep_host::net::Stream;
 use tokio::{
-    net::TcpStream,
+    io::AsyncReadExt as _,
     time::{sleep, timeout},
 };
 
@@ -24,11 +25,11 @@ const CLOSED_MAX: usize = 200;
 pub(super) async fn is_gone(addr: String) -> bool {
     let (mut unanswered, mut closed) = (0, 0);
     while unanswered < ATTEMPTS {
-        match timeout(ANSWER_MAX, TcpStream::connect(&addr)).await {
-            Ok(Ok(stream)) => {
+        match timeout(ANSWER_MAX, Stream::connect(&addr)).await {
+            Ok(Ok(mut stream)) => {
                 // Servers say nothing before their client does, so only the end of the connection is readable.
                 closed += 1;
-                if closed > CLOSED_MAX || timeout(OPEN_MIN, stream.readable()).await.is_err() {
+                if closed > CLOSED_MAX || timeout(OPEN_MIN, stream.read_u8()).await.is_err() {
                     return false;
                 }
                 sleep(RETRY_DELAY).await;
@@ -48,7 +49,7 @@ pub(super) async fn is_gone(addr: String) -> bool {
 /// Whether the machine at `addr` can be reached: it accepts or refuses a connection. Safe to drop.
 pub(crate) async fn is_reachable(addr: &str) -> bool {
     for _ in 0..ATTEMPTS {
-        match timeout(ANSWER_MAX, TcpStream::connect(addr)).await {
+        match timeout(ANSWER_MAX, Stream::connect(addr)).await {
             Ok(Ok(_)) => return true,
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => return true,
             Ok(Err(_)) | Err(_) => {}

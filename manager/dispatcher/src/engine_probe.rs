@@ -8,7 +8,7 @@
 
 use std::{
     io::ErrorKind,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     sync::{
         Arc,
         atomic::{AtomicU8, Ordering},
@@ -17,12 +17,10 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
+use skep_host::net::Stream;
 use skep_objects::node::GOSSIP_PORT;
 use skep_proto::swarmkit::Node;
-use tokio::{
-    net::TcpStream,
-    time::{MissedTickBehavior, interval, sleep, timeout},
-};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::{leadership::Leadership, sessions::Session};
 
@@ -144,8 +142,8 @@ enum Answer {
 }
 
 async fn probe_port(addr: IpAddr) -> Answer {
-    let connecting = TcpStream::connect((addr, GOSSIP_PORT));
-    match timeout(CONNECT_TIMEOUT, connecting).await {
+    let addr = SocketAddr::new(addr, GOSSIP_PORT).to_string();
+    match timeout(CONNECT_TIMEOUT, Stream::connect(&addr)).await {
         Ok(Ok(_)) => Answer::Open,
         Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Answer::Refused,
         Ok(Err(_)) | Err(_) => Answer::Silence,

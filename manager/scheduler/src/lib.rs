@@ -68,7 +68,7 @@ pub async fn run(store: Store, clock: Clock) {
 
 /// Runs on a blocking thread: a large cluster takes a tenth of a second.
 async fn load(view: View, clock: Clock) -> Option<SchedulerState> {
-    let loading = tokio::task::spawn_blocking(move || SchedulerState::load(&view, clock.now()));
+    let loading = skep_host::spawn_blocking(move || SchedulerState::load(&view, clock.now()));
     match loading.await {
         Ok(state) => Some(state),
         Err(error) => {

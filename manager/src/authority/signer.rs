@@ -242,5 +242,5 @@ async fn sign(signers: Arc<Signers>, tasks: Vec<Task>, own: Identity) -> Vec<Ans
         tasks.into_iter().map(sign).collect()
     };
     // The task is aborted only when the runtime shuts down.
-    tokio::task::spawn_blocking(signing).await.unwrap_or_default()
+    skep_host::spawn_blocking(signing).await.unwrap_or_default()
 }

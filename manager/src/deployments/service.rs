@@ -59,7 +59,7 @@ impl Deployer {
     /// Plans and validates a request. That can take seconds, for the digests of new secrets.
     pub(super) async fn plan(&self, request: DeploymentRequest) -> Result<Plan, Status> {
         let (view, now, mut rng) = (self.store.view(), self.now(), self.fork_rng());
-        let planning = tokio::task::spawn_blocking(move || {
+        let planning = skep_host::spawn_blocking(move || {
             let plan =
                 with_swarm(&view, |swarm| skep_deployer::plan(swarm, request, now, &mut rng))?;
             validate::plan(&view, &plan).map(|()| plan)

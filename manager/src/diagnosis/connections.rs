@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use skep_host::net::Stream;
 use skep_objects::node::GOSSIP_PORT;
 use skep_proto::skep::{DiagnosisConnection, ManagerPeer};
-use tokio::{net::TcpStream, time::timeout};
+use tokio::time::timeout;
 
 /// Managers are near each other, so this is long.
 const CONNECT_TIME_MAX: Duration = Duration::from_millis(1500);
@@ -20,7 +21,7 @@ pub async fn check(managers: &[ManagerPeer]) -> Vec<DiagnosisConnection> {
         ])
     });
     join_all(ports.flatten().map(|(manager, addr, gossip)| async move {
-        let error = match timeout(CONNECT_TIME_MAX, TcpStream::connect(&addr)).await {
+        let error = match timeout(CONNECT_TIME_MAX, Stream::connect(&addr)).await {
             Ok(Ok(_)) => String::new(),
             Ok(Err(error)) => error.to_string(),
             Err(_) => "timed out".to_owned(),

@@ -129,7 +129,7 @@ impl Reporter {
         let dir = self.state_dir.clone();
         let looking = async {
             let turn = TURN.acquire().await;
-            tokio::task::spawn_blocking(move || (machine::look(&dir), turn).0).await
+            skep_host::spawn_blocking(move || (machine::look(&dir), turn).0).await
         };
         match timeout(MACHINE_TIME_MAX, looking).await {
             Ok(Ok(machine)) => machine,

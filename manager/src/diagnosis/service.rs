@@ -32,7 +32,7 @@ impl DiagnosisService {
         let view = self.reporter.manager.as_ref().map(|manager| manager.store.view());
         let now = self.reporter.clock.now();
         // It reads every task.
-        let deciding = tokio::task::spawn_blocking(move || {
+        let deciding = skep_host::spawn_blocking(move || {
             let facts = Facts { now, managers: &managers, tables: view.as_deref() };
             let findings = findings(&facts).into_iter().map(Into::into).collect();
             DiagnoseResponse { findings, managers }

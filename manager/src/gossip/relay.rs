@@ -6,14 +6,20 @@
 //! An engine that finds no manager among the members joins again every minute, so an early or interrupted engine is
 //! soon connected.
 
-use std::{collections::BinaryHeap, io, net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    collections::BinaryHeap,
+    io,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use rand::seq::SliceRandom as _;
+use skep_host::net::{Listener, Stream};
 use skep_proto::swarmkit::{Node, NodeRole, node_status::State};
 use skep_store::Store;
 use tokio::{
     io::copy_bidirectional,
-    net::{TcpListener, TcpStream},
     sync::Semaphore,
     time::{sleep, timeout},
 };
@@ -36,7 +42,7 @@ const EXCHANGES_MAX: usize = 64;
 const ACCEPT_DELAY: Duration = Duration::from_millis(100);
 
 /// Leads engines that dial the listener to others. Never returns; dropping it ends all exchanges.
-pub async fn serve(listener: TcpListener, store: Store) {
+pub async fn serve(listener: Listener, store: Store) {
     let room = Arc::new(Semaphore::new(EXCHANGES_MAX));
     // Dropping the set ends all exchanges.
     let mut exchanges = tokio::task::JoinSet::new();
@@ -62,9 +68,10 @@ pub async fn serve(listener: TcpListener, store: Store) {
 }
 
 /// Connects the newcomer with the first of these that answers.
-async fn connect_to_member(mut newcomer: TcpStream, hosts: Vec<IpAddr>) {
+async fn connect_to_member(mut newcomer: Stream, hosts: Vec<IpAddr>) {
     for host in hosts {
-        let connecting = timeout(CONNECT_LIMIT, TcpStream::connect((host, GOSSIP_PORT))).await;
+        let addr = SocketAddr::new(host, GOSSIP_PORT).to_string();
+        let connecting = timeout(CONNECT_LIMIT, Stream::connect(&addr)).await;
         match connecting.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(mut member) => {
                 // Either side may disconnect. The new engine logs it and joins again.

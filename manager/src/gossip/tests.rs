@@ -3,7 +3,7 @@
 use skep_proto::swarmkit::{EngineDescription, NodeDescription, NodeStatus};
 use skep_raft_group::testing::TestGroup;
 use skep_store::solo::lead_alone;
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 

@@ -114,7 +114,7 @@ impl NodeFiles {
 
 async fn delete(archive: PathBuf) {
     let folder = archive.clone();
-    let deleting = tokio::task::spawn_blocking(move || fs::remove_dir_all(folder));
+    let deleting = skep_host::spawn_blocking(move || fs::remove_dir_all(folder));
     match deleting.await.unwrap_or_else(|error| Err(io::Error::other(error))) {
         Ok(()) => info!(folder = %archive.display(), "archived log deleted"),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}

@@ -136,5 +136,5 @@ async fn rotate_data_keys(raft: &NodeHandle, key_file: &KeyFile) {
 async fn blocking<R: Send + 'static>(
     work: impl FnOnce() -> R + Send + 'static,
 ) -> Result<R, tokio::task::JoinError> {
-    tokio::task::spawn_blocking(work).await
+    skep_host::spawn_blocking(work).await
 }

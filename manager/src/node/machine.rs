@@ -47,7 +47,8 @@ impl Proposer for RaftProposer {
     }
 
     fn packs(&self, tables: &Tables) -> bool {
-        is_fast(tables)
+        // In a simulation, keys would make the size of packed entries differ from run to run.
+        is_fast(tables) && skep_host::simulated::current().is_none()
     }
 }
 

@@ -15,9 +15,12 @@ pub struct RaftThread {
 }
 
 impl RaftThread {
-    /// Starts the thread.
+    /// Starts the thread. A simulated machine has only one, which is shared.
     pub async fn start() -> io::Result<RaftThread> {
         let (running, dropped) = oneshot::channel();
+        if skep_host::simulated::current().is_some() {
+            return Ok(RaftThread { runtime: Handle::current(), _running: running });
+        }
         let (started, runtime) = oneshot::channel();
         // A runtime may be dropped only outside of other ones, so it is made here too.
         let run = move || match Builder::new_current_thread().enable_all().build() {

@@ -315,7 +315,7 @@ fn failed(path: PathBuf, error: io::Error) -> NodeError {
 async fn blocking<R: Send + 'static>(
     work: impl FnOnce() -> Result<R, NodeError> + Send + 'static,
 ) -> Result<R, NodeError> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = skep_host::spawn_blocking(work).await;
     done.map_err(|error| NodeError::Ended(error.to_string()))?
 }
 

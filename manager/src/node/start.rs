@@ -450,7 +450,7 @@ fn key_file_error(error: KeyFileError) -> NodeError {
 async fn blocking<R: Send + 'static>(
     work: impl FnOnce() -> Result<R, NodeError> + Send + 'static,
 ) -> Result<R, NodeError> {
-    match tokio::task::spawn_blocking(work).await {
+    match skep_host::spawn_blocking(work).await {
         Ok(result) => result,
         Err(error) => Err(NodeError::Ended(error.to_string())),
     }

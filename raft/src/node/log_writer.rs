@@ -3,13 +3,13 @@
 //! It takes all queued work at once and merges consecutive batches into one write (group commit). Its queue is bounded,
 //! and nobody waits for room in it: the core limits its writes in flight.
 
-use std::{
-    collections::BTreeSet,
-    sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
-use tokio::sync::{mpsc, oneshot};
+use skep_host::{disk_operation, sleep_on_thread};
+use tokio::sync::{
+    mpsc::{self, Receiver, error::TrySendError},
+    oneshot,
+};
 
 use crate::{
     Batch, KeyId, Keyring, LogStore, RotateError, Sizes, Snapshot, SnapshotMeta, StagedSnapshot,
@@ -82,7 +82,7 @@ pub type Rotated = (oneshot::Sender<Result<(), RotateError>>, Result<(), RotateE
 /// Submits tasks to the log writer. When it is dropped, the thread finishes queued tasks, closes the log store and
 /// ends.
 pub struct LogWriter {
-    queue: SyncSender<LogTask>,
+    queue: mpsc::Sender<LogTask>,
 }
 
 impl LogWriter {
@@ -90,34 +90,38 @@ impl LogWriter {
     pub fn submit(&self, work: LogTask) -> Result<(), SubmitError> {
         self.queue.try_send(work).map_err(|error| match error {
             TrySendError::Full(work) => SubmitError::Full(Box::new(work)),
-            TrySendError::Disconnected(_) => SubmitError::Ended,
+            TrySendError::Closed(_) => SubmitError::Ended,
         })
     }
 }
 
 /// Creates the queue of a thread that will call [`run`].
 pub fn queue() -> (LogWriter, Receiver<LogTask>) {
-    let (queue, work) = sync_channel(QUEUE_MAX);
+    let (queue, work) = mpsc::channel(QUEUE_MAX);
     (LogWriter { queue }, work)
 }
 
 /// Runs the thread until the [`LogWriter`] is dropped or the store fails.
-pub fn run(mut store: impl LogStore, queue: Receiver<LogTask>, done: mpsc::Sender<LogEvent>) {
-    while let Ok(first) = queue.recv() {
+pub async fn run(
+    mut store: impl LogStore,
+    mut queue: Receiver<LogTask>,
+    done: mpsc::Sender<LogEvent>,
+) {
+    while let Some(first) = queue.recv().await {
         let mut next = Some(first);
         while let Some(work) = next.take() {
             let outcome = match work {
                 LogTask::Append { number, batch } => {
                     let mut merged = Merged { number, batch };
-                    next = merged.take_more(&queue);
-                    append_with_retries(&mut store, &merged, &done)
+                    next = merged.take_more(&mut queue);
+                    append_with_retries(&mut store, &merged, &done).await
                 }
-                other => perform(&mut store, other),
+                other => disk_operation(|| perform(&mut store, other)).await,
             };
             let failed = outcome.is_err();
             let answer = outcome.unwrap_or_else(LogEvent::Failed);
             // The node has stopped; nobody waits for results.
-            if done.blocking_send(answer).is_err() || failed {
+            if done.send(answer).await.is_err() || failed {
                 return;
             }
         }
@@ -125,16 +129,16 @@ pub fn run(mut store: impl LogStore, queue: Receiver<LogTask>, done: mpsc::Sende
 }
 
 /// Retries until the node stops. Its answers wait for the write, so the leader does not count on it meanwhile.
-fn append_with_retries(
+async fn append_with_retries(
     store: &mut impl LogStore,
     merged: &Merged,
     done: &mpsc::Sender<LogEvent>,
 ) -> Result<LogEvent, StorageError> {
     loop {
-        match append(store, merged) {
+        match disk_operation(|| append(store, merged)).await {
             Err(error) if error.is_transient() && !done.is_closed() => {
                 tracing::error!(failing = "raft-snapshot", "{error}; retrying");
-                std::thread::sleep(RETRY_DELAY);
+                sleep_on_thread(RETRY_DELAY).await;
             }
             outcome => return outcome,
         }
@@ -192,7 +196,7 @@ struct Merged {
 
 impl Merged {
     /// Merges queued batches. Returns the first other task, which must run after them.
-    fn take_more(&mut self, queue: &Receiver<LogTask>) -> Option<LogTask> {
+    fn take_more(&mut self, queue: &mut Receiver<LogTask>) -> Option<LogTask> {
         let mut bytes = entry_bytes(&self.batch);
         while bytes < MERGED_BYTES_MAX {
             match queue.try_recv() {

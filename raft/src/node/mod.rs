@@ -7,7 +7,7 @@ pub(crate) mod log_writer;
 pub(crate) mod proposals;
 mod task;
 
-use std::{sync::Arc, thread};
+use std::sync::Arc;
 
 pub use handle::NodeHandle;
 use log_writer::LogWriter;
@@ -57,7 +57,7 @@ pub async fn start_with_clock<L: LogStore, S: StateMachine>(
     let (ready, loaded) = oneshot::channel();
     let (log_closed_sender, log_closed) = oneshot::channel();
     let prepare_config = config.clone();
-    let body = move || {
+    let body = async move {
         let (mut store, mut state_machine) = (store, state_machine);
         let restored = core::prepare(&prepare_config, start, &mut store, |index, data| {
             state_machine.restore(index, data)
@@ -68,14 +68,14 @@ pub async fn start_with_clock<L: LogStore, S: StateMachine>(
         });
         let started = restored.is_ok();
         if ready.send(restored).is_ok() && started {
-            log_writer::run(store, queue, done_sender);
+            log_writer::run(store, queue, done_sender).await;
+        } else {
+            drop(store);
         }
         // The store is closed by now. The receiver may be gone.
         let _ = log_closed_sender.send(());
     };
-    thread::Builder::new()
-        .name("raft-log".to_owned())
-        .spawn(body)
+    skep_host::spawn_thread("raft-log", body)
         .map_err(|error| StartError::Config(format!("cannot start the log's thread: {error}")))?;
     let (restored, state_machine, stage, state) = loaded
         .await

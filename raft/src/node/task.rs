@@ -280,12 +280,17 @@ impl<S: StateMachine> Task<S> {
                 let write = self.state_machine.snapshot();
                 let (stage, finished) = (self.stage.clone(), self.finished.clone());
                 let staging = self.staging.clone();
-                tokio::task::spawn_blocking(move || {
+                let writing = skep_host::spawn_blocking(move || {
                     let staged = write(&membership).map_err(StageError::from);
                     let staged = staged.and_then(|contents| stage.stage(meta, contents));
                     drop((stage, staging));
-                    // If the node has stopped, the result is not needed.
-                    let _ = finished.blocking_send(Finished::Staged(staged));
+                    staged
+                });
+                tokio::spawn(async move {
+                    if let Ok(staged) = writing.await {
+                        // If the node has stopped, the result is not needed.
+                        let _ = finished.send(Finished::Staged(staged)).await;
+                    }
                 });
             }
             Event::Compact(through) => self.submit(LogTask::Compact(through)),

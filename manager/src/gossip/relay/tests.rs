@@ -8,6 +8,8 @@ use skep_proto::{
 };
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
+use tokio::net::{TcpListener, TcpStream};
+
 use super::*;
 
 fn node(number: u8, state: State, role: NodeRole) -> Node {
@@ -76,7 +78,7 @@ async fn a_newcomer_talks_to_the_first_that_answers() {
     let door = TcpListener::bind((manager, 0)).await.unwrap();
     let dialled = TcpStream::connect(door.local_addr().unwrap()).await.unwrap();
     let (accepted, _) = door.accept().await.unwrap();
-    let introducing = tokio::spawn(connect_to_member(accepted, vec![silent, member]));
+    let introducing = tokio::spawn(connect_to_member(Stream::Tcp(accepted), vec![silent, member]));
     let (mut answers, _) = listener.accept().await.unwrap();
     let mut newcomer = dialled;
     newcomer.write_all(b"who is there?").await.unwrap();

@@ -36,7 +36,7 @@ pub async fn open_log(
     if !joins {
         return Ok(log);
     }
-    let checking = tokio::task::spawn_blocking(move || log.check_free_space().map(|()| log));
+    let checking = skep_host::spawn_blocking(move || log.check_free_space().map(|()| log));
     let checked = checking.await.map_err(|error| NodeError::Ended(error.to_string()))?;
     Ok(checked.map_err(StartError::from)?)
 }

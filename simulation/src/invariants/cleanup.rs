@@ -1,0 +1,37 @@
+//! After all services are removed, nothing of them is left: in the store or on a worker.
+
+use skep_objects::names::hostname;
+use skep_proto::swarmkit::{Node, Service, Task};
+
+use super::change::describe_task;
+use crate::world::World;
+
+pub fn check(world: &World) -> Result<(), String> {
+    let tables = world.committed().ok_or("there is no swarm")?;
+    if let Some(service) = tables.all::<Service>().next() {
+        return Err(format!("service {} is left", service.id));
+    }
+    if let Some(task) = tables.all::<Task>().next() {
+        return Err(format!("{} is left", describe_task(tables, task)));
+    }
+    for node in tables.all::<Node>() {
+        let mut networks =
+            node.attachments.iter().filter_map(|attachment| attachment.network.as_ref());
+        if let Some(network) =
+            networks.find(|network| network.spec.as_ref().is_none_or(|spec| !spec.ingress))
+        {
+            return Err(format!(
+                "{} still has an address in network {}",
+                hostname(node),
+                network.id
+            ));
+        }
+    }
+    match world
+        .workers()
+        .find(|(_, worker)| !(worker.node().tasks().is_empty() && worker.node().held().is_empty()))
+    {
+        Some((machine, _)) => Err(format!("{} still has a task or a secret", machine.host.name)),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,207 @@
+//! After the faults have ended, the swarm reaches its desired state. The errors say what is missing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use skep_deployer::history::{History, is_unfinished};
+use skep_objects::{
+    node::desired_role,
+    task::{has_ended, is_wanted},
+};
+use skep_proto::{
+    moves::MOVE_LABEL,
+    skep::DeploymentState,
+    swarmkit::{
+        Node, NodeRole, Service, Task, TaskState, node_status::State, service_spec::Mode,
+        update_status::UpdateState,
+    },
+};
+use skep_store::{Object as _, Tables};
+
+use super::{
+    change::{describe_task, image, mode, state, task_spec},
+    jobs::completed_slots,
+    placement::{has_room, meets_constraints},
+};
+use crate::{
+    operator::specs::{STACK, is_failing, is_of_stack},
+    world::World,
+};
+
+pub fn check(world: &World) -> Result<(), String> {
+    let tables = world.committed().ok_or("there is no swarm")?;
+    check_members(world, tables)?;
+    let workers: Vec<&Node> = world
+        .workers()
+        .filter_map(|(_, worker)| Some(&**tables.get_text::<Node>(worker.id())?))
+        .collect();
+    for service in tables.all::<Service>() {
+        let name = service.name().unwrap_or_default();
+        check_service(tables, &workers, service)
+            .map_err(|what| format!("service {name}: {what}"))?;
+    }
+    check_workers(world, tables)?;
+    check_stack(tables)
+}
+
+/// Each machine is ready and has its role, and all managers are voters that have caught up.
+fn check_members(world: &World, tables: &skep_store::View) -> Result<(), String> {
+    let leader =
+        world.leader().and_then(|machine| machine.manager()).ok_or("there is no leader")?;
+    let status = leader.raft().status();
+    let mut managers = 0;
+    for machine in world.machines.iter().filter(|machine| !machine.is_lost) {
+        let name = &machine.host.name;
+        let node = machine.node_id().and_then(|id| tables.get_text::<Node>(&id));
+        let node = node.ok_or_else(|| format!("{name} is not in the swarm"))?;
+        if node.status.as_ref().is_none_or(|status| status.state() != State::Ready) {
+            return Err(format!("{name} is not ready"));
+        }
+        let is_manager = desired_role(node) == NodeRole::Manager;
+        let is_voter = status.members.voters().any(|member| member.node_id == node.id);
+        let manager = machine.manager();
+        if node.role() != desired_role(node)
+            || manager.is_some() != is_manager
+            || is_voter != is_manager
+        {
+            return Err(format!("{name} has not become a {:?}", desired_role(node)));
+        }
+        if manager.is_some_and(|manager| manager.view().version() < tables.version()) {
+            return Err(format!("{name} has not caught up"));
+        }
+        managers += usize::from(is_manager);
+    }
+    let (members, margin) = (status.members.members().count(), status.tolerated_failures());
+    if members != managers || margin != Some((managers - 1) / 2) {
+        return Err(format!(
+            "{managers} managers run, and the leader counts {members} members and tolerates {margin:?} failures"
+        ));
+    }
+    Ok(())
+}
+
+fn check_service(tables: &Tables, workers: &[&Node], service: &Service) -> Result<(), String> {
+    let tasks: Vec<&Task> = tables
+        .all::<Task>()
+        .map(|task| &**task)
+        .filter(|task| task.service_id == service.id)
+        .collect();
+    let mut waits_for_room = false;
+    for task in tasks.iter().filter(|task| !has_ended(task)) {
+        let node = workers.iter().find(|node| node.id == task.node_id);
+        let is_settled = match state(task) {
+            _ if !is_wanted(task) => false,
+            TaskState::Running => {
+                task.job_iteration.is_none()
+                    && node.is_some_and(|node| meets_constraints(node, task))
+            }
+            TaskState::Pending => {
+                let mut candidates =
+                    workers.iter().filter(|worker| node.is_none_or(|node| node.id == worker.id));
+                waits_for_room = true;
+                !candidates.any(|worker| has_room(tables, worker, task))
+            }
+            _ => false,
+        };
+        if !is_settled && !is_failing(task.spec.as_deref()) {
+            return Err(describe_task(tables, task));
+        }
+    }
+    let update = service.update_status.as_ref().map(|status| status.state());
+    // A task without a node holds up its update and its move, and a paused update waits for the operator.
+    let may_be_mixed =
+        waits_for_room || matches!(update, Some(UpdateState::Paused | UpdateState::RollbackPaused));
+    let wanted: Vec<&Task> = tasks.iter().copied().filter(|task| is_wanted(task)).collect();
+    if !may_be_mixed {
+        if matches!(update, Some(UpdateState::Updating | UpdateState::RollbackStarted)) {
+            return Err("its update has not ended".to_owned());
+        }
+        let is_moving = |task: &Task| {
+            task.annotations.as_ref().is_some_and(|all| all.labels.contains_key(MOVE_LABEL))
+        };
+        let is_outdated = |task: &Task| task.spec.as_deref() != task_spec(service);
+        if let Some(task) =
+            wanted.iter().find(|task| !has_ended(task) && (is_outdated(task) || is_moving(task)))
+        {
+            return Err(format!("{} is not replaced", describe_task(tables, task)));
+        }
+    }
+    check_count(tables, service, workers, &wanted, waits_for_room)
+}
+
+fn check_count(
+    tables: &Tables,
+    service: &Service,
+    workers: &[&Node],
+    wanted: &[&Task],
+    waits_for_room: bool,
+) -> Result<(), String> {
+    let alive = || wanted.iter().filter(|task| !has_ended(task));
+    let (found, expected) = match mode(service) {
+        Some(Mode::Replicated(replicated)) => (
+            alive().map(|task| task.slot).collect::<BTreeSet<_>>().len(),
+            replicated.replicas as usize,
+        ),
+        Some(Mode::Global(_)) => {
+            let task = Task {
+                spec: service.spec.as_ref().and_then(|spec| spec.task.clone()),
+                ..Default::default()
+            };
+            let suitable = workers.iter().filter(|node| meets_constraints(node, &task));
+            (alive().map(|task| &task.node_id).collect::<BTreeSet<_>>().len(), suitable.count())
+        }
+        Some(Mode::ReplicatedJob(job)) if !waits_for_room => {
+            return match completed_slots(tables, service).len() as u64 {
+                count if count == job.total_completions => Ok(()),
+                count => Err(format!("{count} of {} tasks have completed", job.total_completions)),
+            };
+        }
+        _ => return Ok(()),
+    };
+    if found != expected || alive().count() != expected && !waits_for_room {
+        return Err(format!("{} tasks in {found} slots, for {expected}", alive().count()));
+    }
+    Ok(())
+}
+
+/// Workers run what the store says.
+fn check_workers(world: &World, tables: &Tables) -> Result<(), String> {
+    for (machine, worker) in world.workers() {
+        let running =
+            worker.node().tasks().into_iter().filter(|(_, state)| *state == TaskState::Running);
+        let running: BTreeSet<String> = running.map(|(task, _)| task.id.to_string()).collect();
+        let stored = tables
+            .all::<Task>()
+            .filter(|task| task.node_id == worker.id() && state(task) == TaskState::Running);
+        let stored: BTreeSet<String> = stored.map(|task| task.id.clone()).collect();
+        if running != stored {
+            return Err(format!(
+                "{} runs {running:?}, and the store says {stored:?}",
+                machine.host.name
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// All deployments have ended, and one that is complete has left no mixed versions.
+fn check_stack(tables: &Tables) -> Result<(), String> {
+    let history = History::read(tables, STACK)
+        .map_err(|error| format!("the stack's history cannot be read: {error:?}"))?;
+    if let Some(record) = history.records.iter().find(|record| is_unfinished(&record.deployment)) {
+        return Err(format!("deployment {} has not ended", record.deployment.number));
+    }
+    let services = tables.all::<Service>().filter(|service| is_of_stack(service));
+    let images: BTreeMap<&str, _> =
+        services.map(|service| (image(task_spec(service)), service.name())).collect();
+    match history.records.first() {
+        Some(newest)
+            if newest.deployment.state() == DeploymentState::Complete && images.len() != 1 =>
+        {
+            Err(format!(
+                "deployment {} is complete, and the stack has {images:?}",
+                newest.deployment.number
+            ))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,74 @@
+//! What must hold in every history. Each invariant is a file, and a violation begins with its name.
+//!
+//! They state the rules in their own words, and use none of the product's decisions.
+
+mod addresses;
+mod change;
+pub mod cleanup;
+pub mod convergence;
+mod durability;
+mod jobs;
+mod liveness;
+mod placement;
+mod quorum_margin;
+mod replicas;
+mod secrets;
+mod slots;
+mod stops;
+
+use skep_store::View;
+
+use self::change::Change;
+use crate::{Violation, operator::ledger::Ledger, world::World};
+
+#[derive(Default)]
+pub struct Invariants {
+    /// The last state that was checked, and the number of restores before it.
+    checked: Option<(View, u32)>,
+
+    liveness: liveness::Liveness,
+    quorum_margin: quorum_margin::QuorumMargin,
+    secrets: secrets::Secrets,
+    slots: slots::Slots,
+}
+
+fn named(name: &str, result: Result<(), String>) -> Result<(), Violation> {
+    result.map_err(|what| format!("{name}: {what}"))
+}
+
+impl Invariants {
+    /// Checks the world after a step.
+    pub fn check(&mut self, world: &World) -> Result<(), Violation> {
+        self.liveness.observe(world);
+        if let Some(new) = world.committed() {
+            match self.checked.replace((new.clone(), world.restores())) {
+                Some((_, restores)) if restores != world.restores() => {
+                    self.slots.restored(new);
+                }
+                Some((old, _)) if old.version() != new.version() => {
+                    self.check_change(&Change { world, old: &old, new })?;
+                }
+                _ => {}
+            }
+        }
+        named("secrets", self.secrets.check(world))?;
+        named("quorum_margin", self.quorum_margin.check(world))
+    }
+
+    fn check_change(&mut self, change: &Change) -> Result<(), Violation> {
+        change.record();
+        self.secrets.observe(change);
+        named("liveness", self.liveness.check(change))?;
+        named("slots", self.slots.check(change))?;
+        named("stops", stops::check(change))?;
+        named("addresses", addresses::check(change.new))?;
+        named("placement", placement::check(change))?;
+        named("jobs", jobs::check(change))
+    }
+}
+
+/// Checks a swarm that has converged.
+pub fn check_converged(world: &World, ledger: &Ledger) -> Result<(), Violation> {
+    named("durability", durability::check(world, ledger))?;
+    named("replicas", replicas::check(world))
+}

@@ -1,0 +1,43 @@
+//! A worker has only the secrets that its tasks use.
+
+use std::collections::BTreeMap;
+
+use skep_proto::swarmkit::Task;
+
+use super::change::{Change, container};
+use crate::world::World;
+
+#[derive(Default)]
+pub struct Secrets {
+    /// The secrets of every task that was ever stored.
+    of_task: BTreeMap<String, Vec<String>>,
+}
+
+impl Secrets {
+    pub fn observe(&mut self, change: &Change) {
+        for task in change.of::<Task>().filter_map(|(_, new)| new) {
+            let secrets = container(task.spec.as_deref())
+                .into_iter()
+                .flat_map(|container| &container.secrets);
+            self.of_task
+                .entry(task.id.clone())
+                .or_insert_with(|| secrets.map(|secret| secret.secret_id.clone()).collect());
+        }
+    }
+
+    pub fn check(&self, world: &World) -> Result<(), String> {
+        for (machine, worker) in world.workers() {
+            for secret in worker.node().held() {
+                let uses =
+                    |id: &str| self.of_task.get(id).is_none_or(|secrets| secrets.contains(&secret));
+                if !worker.node().tasks().iter().any(|(task, _)| uses(task.id.as_str())) {
+                    return Err(format!(
+                        "{} has secret {secret}, which none of its tasks uses",
+                        machine.host.name
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,83 @@
+//! A task that has started is stopped only for a reason.
+
+use skep_objects::task::{REJECTED_BY_CONSTRAINT_ENFORCER, is_wanted};
+use skep_proto::{
+    moves::{Drain, MOVE_LABEL, MOVED_LABEL},
+    swarmkit::{
+        Node, Service, Task, TaskState, node_spec::Availability, node_status::State,
+        service_spec::Mode,
+    },
+};
+use skep_store::Tables;
+
+use super::{
+    change::{Change, describe_task, mode, state, task_spec},
+    jobs::completed_slots,
+    placement::meets_constraints,
+};
+
+pub fn check(change: &Change) -> Result<(), String> {
+    for (old, new) in change.of::<Task>() {
+        let has_started =
+            |task: &&Task| (TaskState::Starting..=TaskState::Running).contains(&state(task));
+        let Some(task) = old.filter(has_started).filter(|task| is_wanted(task)) else { continue };
+        let is_stopped = new.is_none_or(|new| {
+            let message = new.status.as_ref().map_or("", |status| &status.message);
+            message == REJECTED_BY_CONSTRAINT_ENFORCER
+                || !is_wanted(new) && state(new) <= TaskState::Running
+        });
+        if is_stopped
+            && ![change.old, change.new].iter().any(|tables| has_reason(tables, change.old, task))
+        {
+            return Err(format!("{} is stopped without a reason", describe_task(change.new, task)));
+        }
+    }
+    Ok(())
+}
+
+fn has_reason(tables: &Tables, before: &Tables, task: &Task) -> bool {
+    let service = tables.get_text::<Service>(&task.service_id);
+    let (Some(service), Some(node)) = (service, tables.get_text::<Node>(&task.node_id)) else {
+        return true;
+    };
+    is_outdated(service, task)
+        || is_surplus(service, before)
+        || must_leave(node, task)
+        || is_moving(tables, task)
+        || completed_slots(tables, service).contains(&task.slot) && task.job_iteration.is_some()
+}
+
+fn is_outdated(service: &Service, task: &Task) -> bool {
+    let run = service.job_status.as_ref().and_then(|status| status.job_iteration);
+    task.spec.as_deref() != task_spec(service) || task.job_iteration != run
+}
+
+/// Whether the service had more slots than it needs.
+fn is_surplus(service: &Service, before: &Tables) -> bool {
+    let Some(Mode::Replicated(replicated)) = mode(service) else { return false };
+    let wanted =
+        before.all::<Task>().filter(|task| task.service_id == service.id && is_wanted(task));
+    let slots: std::collections::BTreeSet<u64> = wanted.map(|task| task.slot).collect();
+    slots.len() as u64 > replicated.replicas
+}
+
+fn must_leave(node: &Node, task: &Task) -> bool {
+    node.status.as_ref().is_some_and(|status| status.state() == State::Down)
+        || node.spec.as_ref().is_some_and(|spec| spec.availability() == Availability::Drain)
+        || Drain::of(node).is_some()
+        || !meets_constraints(node, task)
+}
+
+/// Whether it is to move, or was to replace a task whose move is given up.
+fn is_moving(tables: &Tables, task: &Task) -> bool {
+    let task = tables.get_text::<Task>(&task.id).map_or(task, |task| task);
+    let has = |label| {
+        task.annotations.as_ref().is_some_and(|annotations| annotations.labels.contains_key(label))
+    };
+    let is_other_in_slot = |other: &Task| {
+        (&other.service_id, other.slot) == (&task.service_id, task.slot)
+            && other.id != task.id
+            && is_wanted(other)
+    };
+    has(MOVE_LABEL) || has(MOVED_LABEL) && tables.all::<Task>().any(|other| is_other_in_slot(other))
+}

@@ -1,0 +1,118 @@
+//! The whole control plane in one thread and in virtual time.
+//!
+//! The daemons and the agents are the product's, with TLS, HTTP/2 and their state folders. `world` gives them machines, a
+//! network and clocks. The `operator` uses the swarm while `faults` break the world, and the `invariants` check each
+//! step. Then the faults end, the swarm must converge, and removing all services must leave nothing behind.
+
+mod faults;
+mod invariants;
+mod operator;
+mod plan;
+pub mod timeline;
+mod world;
+
+use std::time::Duration;
+
+pub use plan::Plan;
+
+use self::{faults::Faults, invariants::Invariants, operator::Operator, world::World};
+
+/// Timeout for forming the swarm, without faults.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for convergence after the last fault. It covers a TCP timeout, a slow election, the longest backoff of agents,
+/// a restore, and a rolling update.
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(300);
+/// Timeout for the removal of all tasks.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
+/// Interval between two checks of a condition that is waited for.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The name of the violated invariant, a colon, and what happened.
+type Violation = String;
+
+struct Simulation {
+    world: World,
+    faults: Faults,
+    operator: Operator,
+    invariants: Invariants,
+}
+
+/// Runs one history in the current folder. The error names the first violated invariant.
+pub fn run(plan: Plan) -> Result<(), String> {
+    timeline::record("plan", format_args!("{plan:?}"));
+    let mut simulation = Simulation {
+        world: World::new(&plan),
+        faults: Faults::new(&plan),
+        operator: Operator::new(&plan),
+        invariants: Invariants::default(),
+    };
+    let result = simulation.run_phases(&plan);
+    if let Err(violation) = &result {
+        timeline::record("violation", violation);
+    }
+    timeline::stop();
+    simulation.world.shut_down();
+    result
+}
+
+impl Simulation {
+    fn run_phases(&mut self, plan: &Plan) -> Result<(), Violation> {
+        self.run_until("setup", SETUP_TIMEOUT, |simulation| {
+            simulation.operator.has_finished(&simulation.world)?;
+            invariants::convergence::check(&simulation.world)
+        })?;
+
+        timeline::record("phase", "operations and faults");
+        let end = self.world.now() + plan.duration;
+        self.faults.start(&self.world);
+        self.operator.start(&self.world);
+        while self.world.now() < end {
+            self.step()?;
+        }
+
+        timeline::record("phase", "convergence");
+        self.faults.end(&mut self.world);
+        self.operator.repair();
+        self.run_until("convergence", CONVERGENCE_TIMEOUT, |simulation| {
+            simulation.operator.has_finished(&simulation.world)?;
+            invariants::convergence::check(&simulation.world)
+        })?;
+        invariants::check_converged(&self.world, &self.operator.ledger())?;
+
+        timeline::record("phase", "cleanup");
+        self.operator.remove_everything();
+        self.run_until("cleanup", CLEANUP_TIMEOUT, |simulation| {
+            invariants::cleanup::check(&simulation.world)
+        })
+    }
+
+    fn step(&mut self) -> Result<(), Violation> {
+        self.faults.step(&mut self.world);
+        self.operator.step(&mut self.world);
+        self.world.step()?;
+        self.invariants.check(&self.world)
+    }
+
+    /// Runs until a condition holds. Its error says what is missing.
+    fn run_until(
+        &mut self,
+        name: &str,
+        timeout: Duration,
+        condition: impl Fn(&Simulation) -> Result<(), String>,
+    ) -> Result<(), Violation> {
+        let deadline = self.world.now() + timeout;
+        loop {
+            let next_check = self.world.now() + CHECK_INTERVAL;
+            while self.world.now() < next_check {
+                self.step()?;
+            }
+            match condition(self) {
+                Err(missing) if self.world.now() >= deadline => {
+                    return Err(format!("{name}: after {timeout:?}, {missing}"));
+                }
+                Err(_) => {}
+                Ok(()) => return Ok(()),
+            }
+        }
+    }
+}

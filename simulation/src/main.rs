@@ -1,0 +1,212 @@
+//! `skep-sim`: runs seeds of the simulation, each in a process of its own.
+
+use std::{
+    fs,
+    io::{self, Write as _},
+    num::NonZeroUsize,
+    path::PathBuf,
+    process::{Command, ExitCode, Stdio},
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    thread,
+    time::Duration,
+};
+
+use anyhow::Context as _;
+use clap::Parser;
+use mad_turmoil_rand::{SeedableRng as _, rngs::StdRng};
+use parking_lot::Mutex;
+use rustix::time::{ClockId, clock_gettime};
+use skep_simulation::{Plan, timeline};
+use tempfile::TempDir;
+
+/// Real time after which a seed counts as hung. One takes seconds, also without optimizations.
+const SEED_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Run the whole control plane in virtual time, with a random operator and random faults
+#[derive(Parser)]
+struct Options {
+    /// Run one seed and print its timeline
+    #[arg(long, conflicts_with_all = ["first", "seeds", "twice", "cpu_time", "jobs"])]
+    seed: Option<u64>,
+    /// Print only the result of --seed
+    #[arg(long, requires = "seed")]
+    quiet: bool,
+    /// Log filter of the timeline, as in RUST_LOG
+    #[arg(long, value_name = "FILTER", default_value = "info", requires = "seed")]
+    log: String,
+    /// First seed to run
+    #[arg(long, default_value_t = 0)]
+    first: u64,
+    /// Number of seeds to run
+    #[arg(long, default_value_t = 100)]
+    seeds: u64,
+    /// Run each seed twice, and fail if the timelines differ
+    #[arg(long)]
+    twice: bool,
+    /// Start no more seeds once they have used this many seconds of CPU time
+    #[arg(long, value_name = "SECONDS")]
+    cpu_time: Option<f64>,
+    /// Seeds at a time [default: the number of cores]
+    #[arg(long)]
+    jobs: Option<NonZeroUsize>,
+    /// Simulate 3 managers and 5 workers, whatever the seed
+    #[arg(long)]
+    reference_size: bool,
+}
+
+fn main() -> anyhow::Result<ExitCode> {
+    let options = Options::parse();
+    let has_passed = match options.seed {
+        Some(seed) => run_seed(seed, &options)?,
+        None => run_seeds(&options)?,
+    };
+    Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// A seed needs a new process: hash keys, thread-local generators and tokio's counters are set up once.
+fn run_seed(seed: u64, options: &Options) -> anyhow::Result<bool> {
+    // From here on, the C library's random bytes come from the seed, and its monotonic clock is tokio's.
+    mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
+    let _clocks = mad_turmoil::time::SimClocksGuard::init();
+    // Syncs cost nothing in memory.
+    let name = format!("skep-sim-{}-", std::process::id());
+    let folder =
+        TempDir::with_prefix_in(&name, "/dev/shm").or_else(|_| TempDir::with_prefix(&name))?;
+    // Paths in the timeline are relative, and so the same in each run.
+    std::env::set_current_dir(&folder)?;
+    timeline::start(&options.log, !options.quiet)?;
+    abort_if_hung(folder.path().to_owned());
+
+    let is_reference = options.reference_size;
+    // The main thread has already drawn its hash keys.
+    let running = thread::Builder::new().stack_size(64 << 20).spawn(move || {
+        let plan = Plan::new(seed);
+        skep_simulation::run(if is_reference { plan.with_reference_size() } else { plan })
+    });
+    let result = running?.join().unwrap_or_else(|_| Err("the simulation has panicked".to_owned()));
+    let cpu = clock_gettime(ClockId::ProcessCPUTime);
+    let outcome = Outcome {
+        fingerprint: timeline::fingerprint(),
+        simulated_seconds: timeline::now().as_secs_f64(),
+        cpu_seconds: Duration::try_from(cpu)?.as_secs_f64(),
+        violation: result.err(),
+    };
+    // A reader such as `head` may have gone.
+    let _ = writeln!(io::stdout(), "{outcome}");
+    Ok(outcome.violation.is_none())
+}
+
+fn abort_if_hung(folder: PathBuf) {
+    thread::spawn(move || {
+        thread::sleep(SEED_TIMEOUT);
+        eprintln!(
+            "virtual time stands still at {:?}: a task blocks or never sleeps",
+            timeline::now()
+        );
+        let _ = fs::remove_dir_all(folder);
+        std::process::exit(1);
+    });
+}
+
+/// The result of a seed, as its process prints it.
+struct Outcome {
+    fingerprint: u64,
+    simulated_seconds: f64,
+    cpu_seconds: f64,
+    violation: Option<String>,
+}
+
+impl std::fmt::Display for Outcome {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Outcome { fingerprint, simulated_seconds, cpu_seconds, violation } = self;
+        write!(
+            f,
+            "fingerprint={fingerprint:016x} simulated={simulated_seconds:.3} cpu={cpu_seconds:.3}"
+        )?;
+        violation.iter().try_for_each(|violation| write!(f, " {violation}"))
+    }
+}
+
+impl Outcome {
+    fn parse(text: &str) -> Option<Outcome> {
+        let mut words = text.trim().splitn(4, ' ');
+        let mut value = || Some(words.next()?.split_once('=')?.1);
+        Some(Outcome {
+            fingerprint: u64::from_str_radix(value()?, 16).ok()?,
+            simulated_seconds: value()?.parse().ok()?,
+            cpu_seconds: value()?.parse().ok()?,
+            violation: words.next().map(str::to_owned),
+        })
+    }
+
+    /// Runs a seed in a new process.
+    fn of(seed: u64, options: &Options) -> anyhow::Result<Outcome> {
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args(["--quiet", "--seed", &seed.to_string()]).stdin(Stdio::null());
+        command.args(options.reference_size.then_some("--reference-size"));
+        let output = command.output().context("cannot start a process for a seed")?;
+        Ok(Outcome::parse(&String::from_utf8_lossy(&output.stdout)).unwrap_or_else(|| {
+            let error = String::from_utf8_lossy(&output.stderr);
+            let violation = Some(format!("{}: {}", output.status, error.trim()));
+            Outcome { fingerprint: 0, simulated_seconds: 0.0, cpu_seconds: 0.0, violation }
+        }))
+    }
+}
+
+#[derive(Default)]
+struct Totals {
+    seeds: u64,
+    failed: u64,
+    simulated_seconds: f64,
+    cpu_seconds: f64,
+}
+
+fn run_seeds(options: &Options) -> anyhow::Result<bool> {
+    let (taken, totals) = (AtomicU64::new(0), Mutex::new(Totals::default()));
+    let work = || -> anyhow::Result<()> {
+        loop {
+            let number = taken.fetch_add(1, Relaxed);
+            let is_out_of_time =
+                options.cpu_time.is_some_and(|limit| totals.lock().cpu_seconds >= limit);
+            if number >= options.seeds || is_out_of_time {
+                return Ok(());
+            }
+            check(options.first.wrapping_add(number), options, &totals)?;
+        }
+    };
+    let jobs = options.jobs.or(thread::available_parallelism().ok()).map_or(1, NonZeroUsize::get);
+    thread::scope(|scope| {
+        let threads: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
+        threads.into_iter().try_for_each(|thread| thread.join().expect("it does not panic"))
+    })?;
+    let Totals { seeds, failed, simulated_seconds, cpu_seconds } = totals.into_inner();
+    println!(
+        "{seeds} seeds, {failed} failed; {simulated_seconds:.0} s simulated in {cpu_seconds:.0} s of CPU time, {:.0} times real time",
+        simulated_seconds / cpu_seconds
+    );
+    Ok(failed == 0)
+}
+
+fn check(seed: u64, options: &Options, totals: &Mutex<Totals>) -> anyhow::Result<()> {
+    let mut outcomes = vec![Outcome::of(seed, options)?];
+    if options.twice {
+        outcomes.push(Outcome::of(seed, options)?);
+    }
+    let differs = outcomes.iter().any(|outcome| outcome.fingerprint != outcomes[0].fingerprint);
+    let failure = match differs {
+        true => Some("determinism: two runs have different timelines"),
+        false => outcomes[0].violation.as_deref(),
+    };
+    if let Some(failure) = failure {
+        let size = if options.reference_size { " --reference-size" } else { "" };
+        println!("seed {seed}: {failure}\n    replay: cargo sim --seed {seed}{size}");
+    }
+    let mut totals = totals.lock();
+    totals.seeds += 1;
+    totals.failed += u64::from(failure.is_some());
+    for outcome in &outcomes {
+        totals.simulated_seconds += outcome.simulated_seconds;
+        totals.cpu_seconds += outcome.cpu_seconds;
+    }
+    Ok(())
+}

@@ -1,0 +1,184 @@
+//! The operator's calls. Each goes to the control socket of a manager, and is not repeated.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::stream;
+use parking_lot::Mutex;
+use prost::Message as _;
+use skep_objects::names::hostname;
+use skep_proto::{
+    skep::{
+        DeploymentRequest, DeploymentRequestPart, DrainRequest, RebalanceRequest,
+        TransferLeadershipRequest, deployments_client::DeploymentsClient,
+        moves_client::MovesClient, raft_admin_client::RaftAdminClient,
+    },
+    swarmkit::{control_client::ControlClient, update_service_request::Rollback, *},
+};
+use skep_store::Object as _;
+use tokio::{task::JoinHandle, time::timeout};
+use tonic::{Status, transport::Channel};
+
+use super::{ledger::Ledger, specs::named};
+use crate::{timeline, world::Machine};
+
+/// The timeout of Docker's clients.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A call with the line for the timeline.
+pub struct Call {
+    what: String,
+    request: Request,
+}
+
+pub enum Request {
+    CreateNetwork(&'static str),
+    CreateSecret(&'static str),
+    CreateConfig(String),
+    CreateService(Box<ServiceSpec>),
+    UpdateService(Box<UpdateServiceRequest>),
+    RemoveService(String),
+    UpdateNode(UpdateNodeRequest),
+    RemoveNode(String),
+    Drain(DrainRequest),
+    Rebalance,
+    Deploy(DeploymentRequest),
+    TransferLeadership,
+}
+
+impl Call {
+    pub fn new(what: impl Into<String>, request: Request) -> Call {
+        Call { what: what.into(), request }
+    }
+
+    pub fn update_service(
+        what: &str,
+        service: &Service,
+        change: impl FnOnce(&mut ServiceSpec),
+    ) -> Call {
+        let mut spec = service.spec.clone().unwrap_or_default();
+        change(&mut spec);
+        Call::write_service(what, service, spec, Rollback::None)
+    }
+
+    pub fn roll_back(service: &Service) -> Call {
+        Call::write_service(
+            "roll back",
+            service,
+            service.spec.clone().unwrap_or_default(),
+            Rollback::Previous,
+        )
+    }
+
+    fn write_service(what: &str, service: &Service, spec: ServiceSpec, rollback: Rollback) -> Call {
+        let request = UpdateServiceRequest {
+            service_id: service.id.clone(),
+            service_version: service.meta.as_ref().and_then(|meta| meta.version),
+            spec: Some(spec),
+            rollback: rollback.into(),
+        };
+        let what = format!("{what}: {}", service.name().unwrap_or_default());
+        Call::new(what, Request::UpdateService(Box::new(request)))
+    }
+
+    pub fn remove_service(service: &Service) -> Call {
+        let what = format!("remove: {}", service.name().unwrap_or_default());
+        Call::new(what, Request::RemoveService(service.id.clone()))
+    }
+
+    pub fn update_node(what: &str, node: &Node, change: impl FnOnce(&mut NodeSpec)) -> Call {
+        let mut spec = node.spec.clone().unwrap_or_default();
+        change(&mut spec);
+        let node_version = node.meta.as_ref().and_then(|meta| meta.version);
+        let request =
+            UpdateNodeRequest { node_id: node.id.clone(), node_version, spec: Some(spec) };
+        Call::new(format!("{what}: {} {}", hostname(node), node.id), Request::UpdateNode(request))
+    }
+
+    /// Makes the call on a machine whose daemon runs.
+    pub fn start(self, machine: &Machine, ledger: &Arc<Mutex<Ledger>>) -> Option<JoinHandle<()>> {
+        let (channel, ledger) = (machine.daemon()?.control.clone(), ledger.clone());
+        let Call { what, request } = self;
+        timeline::record("operator", format_args!("{what} (on {})", machine.host.name));
+        Some(machine.host.spawn(async move {
+            match timeout(CALL_TIMEOUT, request.send(channel, &ledger)).await {
+                Ok(Ok(())) => timeline::record("operator", format_args!("{what}: done")),
+                Ok(Err(status)) => {
+                    timeline::record(
+                        "operator",
+                        format_args!("{what}: {:?}: {}", status.code(), status.message()),
+                    );
+                }
+                Err(_) => timeline::record("operator", format_args!("{what}: timed out")),
+            }
+        }))
+    }
+}
+
+impl Request {
+    async fn send(self, channel: Channel, ledger: &Mutex<Ledger>) -> Result<(), Status> {
+        let mut control = ControlClient::new(channel.clone());
+        match self {
+            Request::CreateNetwork(name) => {
+                let spec = Some(NetworkSpec { annotations: named(name), ..Default::default() });
+                control.create_network(CreateNetworkRequest { spec }).await?;
+            }
+            Request::CreateSecret(name) => {
+                let spec = SecretSpec {
+                    annotations: named(name),
+                    data: "secret".into(),
+                    ..Default::default()
+                };
+                control.create_secret(CreateSecretRequest { spec: Some(spec) }).await?;
+            }
+            Request::CreateConfig(name) => {
+                let spec = ConfigSpec {
+                    annotations: named(&name),
+                    data: "text".into(),
+                    ..Default::default()
+                };
+                let created =
+                    control.create_config(CreateConfigRequest { spec: Some(spec) }).await?;
+                ledger.lock().configs.extend(created.into_inner().config.map(|config| config.id));
+            }
+            Request::CreateService(spec) => {
+                let created =
+                    control.create_service(CreateServiceRequest { spec: Some(*spec) }).await?;
+                ledger
+                    .lock()
+                    .services
+                    .extend(created.into_inner().service.map(|service| service.id));
+            }
+            Request::UpdateService(request) => drop(control.update_service(*request).await?),
+            Request::RemoveService(id) => {
+                ledger.lock().unwanted_services.insert(id.clone());
+                control.remove_service(RemoveServiceRequest { service_id: id.clone() }).await?;
+                ledger.lock().removed_services.insert(id);
+            }
+            Request::UpdateNode(request) => drop(control.update_node(request).await?),
+            Request::RemoveNode(node_id) => {
+                control.remove_node(RemoveNodeRequest { node_id, force: true }).await?;
+            }
+            Request::Drain(request) => drop(MovesClient::new(channel).drain(request).await?),
+            Request::Rebalance => {
+                MovesClient::new(channel).rebalance(RebalanceRequest::default()).await?;
+            }
+            Request::Deploy(request) => {
+                let parts = [request.encode_to_vec(), Vec::new()];
+                let parts =
+                    stream::iter(parts.map(|data| DeploymentRequestPart { data: data.into() }));
+                DeploymentsClient::new(channel).submit_deployment(parts).await?;
+            }
+            Request::TransferLeadership => {
+                let request = TransferLeadershipRequest::default();
+                RaftAdminClient::new(channel).transfer_leadership(request).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl std::fmt::Display for Call {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.what)
+    }
+}

@@ -1,0 +1,74 @@
+//! What a seed decides before its history begins.
+
+use std::time::Duration;
+
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+
+use crate::{faults::FaultKind, operator::Operation};
+
+/// The size of a swarm, and the operations and faults of one history. Each seed has a random subset of them: with all of
+/// them in each history, rare combinations would hide behind frequent ones.
+#[derive(Debug)]
+pub struct Plan {
+    pub(crate) seed: u64,
+    /// Daemons that join as managers.
+    pub(crate) managers: usize,
+    /// Daemons that join as workers, and can be promoted.
+    pub(crate) spare_daemons: usize,
+    /// Workers that run tasks.
+    pub(crate) workers: usize,
+    /// How long operations and faults go on.
+    pub(crate) duration: Duration,
+    pub(crate) operations: Vec<Operation>,
+    /// Mean time between two operations.
+    pub(crate) operation_interval: Duration,
+    pub(crate) faults: Vec<FaultKind>,
+    /// Mean time between two faults.
+    pub(crate) fault_interval: Duration,
+    /// The longest one-way delay of a working link.
+    pub(crate) latency: Duration,
+    /// Raft entries between two snapshots.
+    pub(crate) snapshot_interval: u64,
+}
+
+impl Plan {
+    /// The plan of a seed.
+    pub fn new(seed: u64) -> Plan {
+        let rng = &mut StdRng::seed_from_u64(seed);
+        Plan {
+            seed,
+            managers: pick(rng, &[1, 3, 3, 3, 3, 4, 5]),
+            spare_daemons: pick(rng, &[0, 0, 1]),
+            workers: pick(rng, &[1, 2, 2, 3, 3, 4, 5]),
+            duration: Duration::from_secs(pick(rng, &[20, 40, 60, 90])),
+            operations: Operation::ALL.into_iter().filter(|_| rng.random_bool(0.6)).collect(),
+            operation_interval: Duration::from_millis(pick(rng, &[500, 1_500, 3_000])),
+            faults: FaultKind::ALL.into_iter().filter(|_| rng.random_bool(0.35)).collect(),
+            fault_interval: Duration::from_secs(pick(rng, &[3, 8, 20])),
+            latency: Duration::from_millis(pick(rng, &[0, 0, 3, 25])),
+            snapshot_interval: pick(rng, &[20, 100, 10_000]),
+        }
+    }
+
+    /// The same plan with 3 managers and 5 workers, to measure speed.
+    #[must_use]
+    pub fn with_reference_size(self) -> Plan {
+        Plan { managers: 3, spare_daemons: 0, workers: 5, ..self }
+    }
+
+    /// A generator for one part of the simulation, so that a change of one part leaves the choices of the others alone.
+    pub(crate) fn rng(&self, part: &str) -> StdRng {
+        let mix = |seed: u64, byte| seed.wrapping_mul(257).wrapping_add(u64::from(byte));
+        StdRng::seed_from_u64(part.bytes().fold(self.seed, mix))
+    }
+}
+
+/// One of the choices, which must not be empty.
+pub(crate) fn pick<T: Copy>(rng: &mut StdRng, choices: &[T]) -> T {
+    *choices.choose(rng).expect("there are choices")
+}
+
+/// A time between random events with this mean. Short ones are the most likely, so events often overlap.
+pub(crate) fn interval(rng: &mut StdRng, mean: Duration) -> Duration {
+    mean.mul_f64(3.0 * rng.random::<f64>().powi(2))
+}

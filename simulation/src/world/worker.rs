@@ -1,0 +1,59 @@
+//! A worker on a simulated machine: the product's agent with simulated tasks, in the place of a Docker Engine.
+
+use std::sync::{Arc, OnceLock};
+
+use skep_agent::{
+    description,
+    fleet::{Fleet, FleetOptions, Worker},
+};
+use skep_ca::JoinToken;
+use skep_host::net::Listener;
+use skep_objects::node::GOSSIP_PORT;
+use skep_proto::swarmkit::NodeDescription;
+
+use super::{daemon::manager_addr, host::Host, network::ip};
+
+/// The memory of each worker.
+pub const MEMORY_BYTES: i64 = 4 << 30;
+
+#[derive(Clone, Default)]
+pub struct WorkerProcess(Arc<OnceLock<Fleet>>);
+
+impl WorkerProcess {
+    /// Joins the swarm of the first machine, before any fault.
+    pub fn join(
+        &self,
+        host: &Host,
+        token: JoinToken,
+    ) -> impl Future<Output = Result<(), String>> + use<> {
+        let options = FleetOptions {
+            hostname: format!("{}.", host.name),
+            seed: rand::random(),
+            clock: host.clock(),
+            describe,
+            ..FleetOptions::new(vec![manager_addr(0)], token)
+        };
+        let (fleet, gossip) = (self.0.clone(), (ip(host.id), GOSSIP_PORT).into());
+        async move {
+            let joined = Fleet::join(options, 1).await.map_err(|error| error.to_string())?;
+            let _ = fleet.set(joined);
+            // The leader probes this port of a silent engine.
+            let gossip = Listener::bind(gossip).await.map_err(|error| error.to_string())?;
+            tokio::spawn(async move { while gossip.accept().await.is_ok() {} });
+            Ok(())
+        }
+    }
+
+    /// The worker, once it has joined.
+    pub fn get(&self) -> Option<&Worker> {
+        self.0.get()?.workers().first()
+    }
+}
+
+fn describe(_: usize, hostname: &str) -> NodeDescription {
+    let hostname = hostname.split('.').next().unwrap_or(hostname);
+    let mut description =
+        description::with_engine_plugins(description::described(hostname, 4, MEMORY_BYTES));
+    description.engine.get_or_insert_default().engine_version = "28.0.0".to_owned();
+    description
+}

@@ -1,0 +1,33 @@
+//! A minute of seeds, each in its own process of `skep-sim`.
+
+use std::process::Command;
+
+/// The output of a run that must succeed.
+fn run(args: &[&str]) -> String {
+    let output = Command::new(env!("CARGO_BIN_EXE_skep-sim")).args(args).output().unwrap();
+    let [text, errors] =
+        [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+    assert!(output.status.success(), "{text}{errors}");
+    text
+}
+
+#[test]
+fn random_histories_keep_all_invariants() {
+    let text = run(&["--first", "100", "--seeds", "1000", "--cpu-time", "45", "--jobs", "1"]);
+    assert!(text.contains(" 0 failed"), "{text}");
+}
+
+#[test]
+fn a_seed_has_one_timeline_whatever_is_logged() {
+    let changes = |args: &[&str]| -> Vec<String> {
+        let text = run(args);
+        text.lines().filter(|line| line.contains(" store ")).map(str::to_owned).collect()
+    };
+    let quiet = changes(&["--seed", "2"]);
+    assert!(quiet.len() > 20, "{quiet:?}");
+    assert_eq!(quiet, changes(&["--seed", "2", "--log", "debug"]));
+    assert!(
+        run(&["--first", "3", "--seeds", "2", "--twice", "--jobs", "1"])
+            .contains("2 seeds, 0 failed")
+    );
+}

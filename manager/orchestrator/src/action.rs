@@ -16,7 +16,7 @@ use super::{
     change::{Change, make},
     moves::write as moves,
     reaper::{is_deletable, is_full, prune},
-    slot::{SlotState, is_current_run},
+    slot::{Decision, SlotState, is_current_run},
     task::SlotId,
     unix_micros::UnixMicros,
     update::{UpdateOutcome, report},
@@ -94,15 +94,16 @@ pub(super) struct ActionOutcome {
     pub more: bool,
 }
 
-/// Does one part.
+/// Does one part. `started` is when this orchestrator started.
 pub(super) fn apply(
     tx: &mut Tx,
     cache: &AllocationCache,
     action: &Action,
+    started: UnixMicros,
     rng: &mut dyn RngCore,
 ) -> Result<ActionOutcome, StoreError> {
     match action {
-        Action::Reconcile(at) => reconcile(tx, cache, *at, rng),
+        Action::Reconcile(at) => reconcile(tx, cache, *at, started, rng),
         Action::Replace { at, start_first } => replace(tx, cache, *at, *start_first, rng),
         Action::Move { at, reason } => moves::begin(tx, cache, *at, *reason, rng),
         Action::GiveUpMove(at) => moves::give_up(tx, cache, *at),
@@ -136,13 +137,14 @@ fn reconcile(
     tx: &mut Tx,
     cache: &AllocationCache,
     at: SlotId,
+    started: UnixMicros,
     rng: &mut dyn RngCore,
 ) -> Result<ActionOutcome, StoreError> {
     let Some(service) = tx.get::<Service>(&at.service).cloned() else {
         return Ok(ActionOutcome::default());
     };
     let slot = SlotState::read(tx, &service, at, tx.now());
-    let decision = slot.reconcile(rng);
+    let decision = slot.reconcile(started, rng);
     let created = creates(&decision.changes);
     let outcome = ActionOutcome {
         recheck_at: decision.recheck_at,
@@ -205,9 +207,15 @@ fn fill(
     if !slot.is_vacant() {
         return Ok(ActionOutcome::default());
     }
-    let (task, grown) = (slot.new_task(rng), is_full(&slot));
-    make(tx, cache, vec![Change::Create(Box::new(task))])?;
-    Ok(ActionOutcome { created: true, grown, ..ActionOutcome::default() })
+    let (mut decision, grown) = (Decision::default(), is_full(&slot));
+    slot.fill(rng, &mut decision);
+    make(tx, cache, decision.changes)?;
+    Ok(ActionOutcome {
+        created: true,
+        grown,
+        in_progress: decision.in_progress,
+        ..ActionOutcome::default()
+    })
 }
 
 fn vacate(tx: &mut Tx, cache: &AllocationCache, at: SlotId) -> Result<ActionOutcome, StoreError> {

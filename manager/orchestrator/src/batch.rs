@@ -102,7 +102,10 @@ impl ReconcileState {
                 // The start of one that was there before may be due already.
                 self.touched.extend((outcome.in_progress && !outcome.created).then_some(at));
             }
-            Action::Fill(at) => self.prunable.extend(outcome.grown.then_some(at)),
+            Action::Fill(at) => {
+                self.prunable.extend(outcome.grown.then_some(at));
+                self.touched.extend(outcome.in_progress.then_some(at));
+            }
             Action::Vacate(at) => {
                 self.settle(at);
                 if outcome.more

@@ -162,7 +162,16 @@ fn delay(task: &Task) -> Duration {
 ///
 /// It waits for the restart delay if its predecessor ended or was lost, and for all predecessors that are stopping.
 /// After a change of the spec or from a drained node there is no delay, because nothing failed.
-pub(super) fn start(new: &Task, others: &[&Arc<Task>], tables: &Tables, now: UnixMicros) -> Start {
+///
+/// The timeout for stopping begins no earlier than this orchestrator `started`: before that, the worker may have had no
+/// leader to hear from, and the clock may have been another.
+pub(super) fn start(
+    new: &Task,
+    others: &[&Arc<Task>],
+    tables: &Tables,
+    now: UnixMicros,
+    started: UnixMicros,
+) -> Start {
     let created = UnixMicros::created(new);
     let delay = others.last().map_or_else(|| delay(new), |old| delay_after(old, new, tables));
     let due = created.after(delay);
@@ -174,8 +183,10 @@ pub(super) fn start(new: &Task, others: &[&Arc<Task>], tables: &Tables, now: Uni
     // The new task of a move is made before its predecessor has to stop.
     let moves = |task: &&&Arc<Task>| stopping(task) && TaskMove::planned(task).is_some();
     let told = others.iter().filter(moves).map(|old| updated_at(old)).max();
-    let limit = told.map_or(created, |told| told.max(created)).after(STOP_TIMEOUT);
-    match limit > now && limit.since(now) <= STOP_TIMEOUT && others.iter().any(stopping) {
+    let told = told.map_or(created, |told| told.max(created));
+    let since = if told > now.after(STOP_TIMEOUT) { started } else { told.max(started) };
+    let limit = since.after(STOP_TIMEOUT);
+    match limit > now && others.iter().any(stopping) {
         true => Start::AfterStop(limit),
         false => Start::Now,
     }
@@ -193,7 +204,7 @@ fn delay_after(old: &Task, new: &Task, tables: &Tables) -> Duration {
 }
 
 /// Whether the task should stop, and its worker has not confirmed it yet.
-fn is_stopping(task: &Task, node: Option<&Node>) -> bool {
+pub(super) fn is_stopping(task: &Task, node: Option<&Node>) -> bool {
     let with_worker = state(task) >= TaskState::Assigned as i32 && !has_ended(task);
     !is_wanted(task) && with_worker && !is_lost(node)
 }

@@ -1,6 +1,9 @@
 //! The loop: applies commits, plans, writes a batch, and records the outcomes.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use rand::rngs::StdRng;
 use skep_allocator::AllocationCache;
@@ -9,6 +12,7 @@ use skep_proto::prost_types::Timestamp;
 use skep_store::{
     Commit, Kind, Lagged, Refusal, Selector, Store, StoreError, Tx, UpdateError, Watcher,
 };
+use tokio::time::{Instant, timeout};
 
 use super::{
     action::{Action, ActionOutcome, apply},
@@ -21,6 +25,9 @@ pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Pause before a service is retried whose own objects caused a write to fail.
 const SERVICE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
+/// A larger difference between the wall clock and the monotonic clock counts as a jump.
+const CLOCK_JUMP_MIN: Duration = Duration::from_secs(5);
+
 /// Why the state in memory may differ from the store.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OutOfSync {
@@ -28,6 +35,8 @@ pub(super) enum OutOfSync {
     Lagged(#[from] Lagged),
     #[error("write failed; resyncing: {0}")]
     Write(UpdateError<StoreError>),
+    #[error("the clock has jumped; resyncing")]
+    ClockJump,
 }
 
 /// The running orchestrator. It has no state that is not in the store.
@@ -38,6 +47,8 @@ pub(super) struct Orchestrator {
     rng: StdRng,
     watcher: Watcher,
     state: ReconcileState,
+    /// When it started. Since then there has been a leader, and the clock has not jumped.
+    started: (SystemTime, Instant),
 }
 
 impl Orchestrator {
@@ -50,8 +61,9 @@ impl Orchestrator {
     ) -> Orchestrator {
         let kinds = [Kind::Task, Kind::Service, Kind::Node, Kind::Cluster];
         let (view, watcher) = store.watch(Selector::kinds(&kinds));
-        let state = ReconcileState::of(&view, clock.now().into());
-        Orchestrator { store, cache, clock, rng, watcher, state }
+        let started = (clock.now(), Instant::now());
+        let state = ReconcileState::of(&view, started.0.into());
+        Orchestrator { store, cache, clock, rng, watcher, state, started }
     }
 
     /// Runs until a resync is needed, and returns the reason. Safe to drop.
@@ -72,6 +84,9 @@ impl Orchestrator {
     pub(super) async fn pass(&mut self) -> Result<bool, OutOfSync> {
         while let Some(commit) = self.watcher.try_next()? {
             self.take_in(Some(&commit));
+        }
+        if self.has_clock_jumped() {
+            return Err(OutOfSync::ClockJump);
         }
         let now = self.now();
         self.state.wake(now);
@@ -96,7 +111,8 @@ impl Orchestrator {
         let clock = self.clock.clone();
         let sleep = async {
             match due {
-                Some(at) => clock.sleep_until(at.into()).await,
+                // A jump of the clock is noticed only in a pass.
+                Some(at) => drop(timeout(CLOCK_JUMP_MIN, clock.sleep_until(at.into())).await),
                 None => std::future::pending().await,
             }
         };
@@ -114,8 +130,8 @@ impl Orchestrator {
     }
 
     async fn write(&mut self, actions: Vec<Action>) -> Result<(), OutOfSync> {
-        let (rng, cache) = (&mut self.rng, &self.cache);
-        let apply = |tx: &mut Tx, action: &Action| apply(tx, cache, action, rng);
+        let (rng, cache, started) = (&mut self.rng, &self.cache, self.started.0.into());
+        let apply = |tx: &mut Tx, action: &Action| apply(tx, cache, action, started, rng);
         let results = self.store.batch_of_any_size(&actions, apply).await;
         for (action, result) in actions.iter().zip(results) {
             self.settle(action, result)?;
@@ -141,6 +157,13 @@ impl Orchestrator {
             Err(error) => return Err(OutOfSync::Write(error)),
         }
         Ok(())
+    }
+
+    fn has_clock_jumped(&self) -> bool {
+        let (then, instant) = self.started;
+        let expected = then + self.clock.elapsed(then, instant);
+        self.clock.now().duration_since(expected).unwrap_or_else(|behind| behind.duration())
+            >= CLOCK_JUMP_MIN
     }
 
     fn now(&self) -> UnixMicros {

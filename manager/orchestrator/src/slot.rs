@@ -21,10 +21,10 @@ use super::{
     change::Change,
     dirty::is_dirty,
     nodes::{Eligibility, eligibility, is_unavailable, job_eligibility, waits_until},
-    restart::{Start, count_restarts, may_restart, node_of, start},
+    restart::{Start, count_restarts, is_stopping, may_restart, node_of, start},
     task::{Slot, SlotId, new_task, tasks_at},
     unix_micros::UnixMicros,
-    update::config::is_paused,
+    update::config::{UpdatePlan, is_paused},
 };
 
 /// The current state of a slot.
@@ -89,7 +89,7 @@ impl<'a> SlotState<'a> {
 
     /// Reconciles the slot: replaces failed and displaced tasks, starts tasks that are due, and stops replaced ones.
     /// For a global service it also creates the missing task, or stops one that should not be there.
-    pub(super) fn reconcile(&self, rng: &mut dyn RngCore) -> Decision {
+    pub(super) fn reconcile(&self, started: UnixMicros, rng: &mut dyn RngCore) -> Decision {
         // First, or the new task of the move could still replace the old one.
         if self.has_withdrawn_move() {
             let mut decision = self.give_up_move();
@@ -122,19 +122,26 @@ impl<'a> SlotState<'a> {
             Eligibility::Eligible | Eligibility::KeepsTask => {}
         }
         let wanted = self.wanted();
+        if !self.is_global() && self.tasks.iter().any(|task| is_completed(task)) {
+            // A task that was given up with its node has completed after all, so its replacement must not run.
+            let unfinished = wanted.iter().filter(|task| !is_completed(task));
+            unfinished.for_each(|task| decision.desire(task, TaskState::Shutdown));
+            return decision;
+        }
         let (failed, healthy): (Vec<_>, Vec<_>) =
             wanted.iter().copied().partition(|task| self.is_failed(task));
         let kept = self.drop_replaced(&healthy, &mut decision);
-        let replaced = self.replace_failed(&failed, &kept, eligibility, rng, &mut decision);
+        let replaced =
+            self.replace_failed(&failed, &kept, eligibility, started, rng, &mut decision);
         for task in &kept {
             match task.desired_state == TaskState::Preparing as i32 {
                 true => self.take_over(task, &kept, &mut decision),
-                false => self.start_when_due(task, &mut decision),
+                false => self.start_when_due(task, started, &mut decision),
             }
         }
         if self.is_global() && !replaced && eligibility == Eligibility::Eligible && self.is_vacant()
         {
-            self.create(TaskState::Running, rng, &mut decision);
+            self.fill(rng, &mut decision);
         }
         decision.in_progress |= kept.len() + usize::from(replaced) > 1;
         decision.vacant = !self.is_global() && self.is_vacant();
@@ -168,6 +175,8 @@ impl<'a> SlotState<'a> {
             return (decision, Some(Arc::clone(clean)));
         }
         if start_first {
+            let alive: Vec<_> = self.wanted().into_iter().filter(|task| !has_ended(task)).collect();
+            self.drop_replaced(&alive, &mut decision);
             let task = self.create(TaskState::Running, rng, &mut decision);
             return (decision, Some(task));
         }
@@ -187,7 +196,8 @@ impl<'a> SlotState<'a> {
         (decision, Some(task))
     }
 
-    /// Once an up-to-date task runs that stays on its node, drops the others, which it has replaced.
+    /// Once an up-to-date task runs that stays on its node, drops the others, which it has replaced. Until then one outdated
+    /// task stays: the newest that runs, or else the oldest. The others are from updates that were superseded.
     fn drop_replaced(
         &self,
         healthy: &[&'a Arc<Task>],
@@ -199,11 +209,15 @@ impl<'a> SlotState<'a> {
         let runs = |task: &Task| state(task) == TaskState::Running as i32;
         let stays = |task: &Task| !self.is_dirty(task) && TaskMove::planned(task).is_none();
         let keeper = healthy.iter().rev().find(|task| runs(task) && stays(task));
-        let Some(keeper) = keeper else { return healthy.to_vec() };
-        for task in healthy.iter().filter(|task| task.id != keeper.id) {
-            decision.desire(task, TaskState::Shutdown);
-        }
-        vec![*keeper]
+        let mut outdated = healthy.iter().filter(|task| self.is_dirty(task));
+        let serving = outdated.clone().rfind(|task| runs(task)).or_else(|| outdated.next());
+        let is_kept = |task: &&Arc<Task>| match keeper {
+            Some(keeper) => task.id == keeper.id,
+            None => !self.is_dirty(task) || serving.is_some_and(|serving| task.id == serving.id),
+        };
+        let (kept, dropped): (Vec<_>, Vec<_>) = healthy.iter().copied().partition(is_kept);
+        dropped.into_iter().for_each(|task| decision.desire(task, TaskState::Shutdown));
+        kept
     }
 
     /// Shuts down the failed tasks. Returns whether one of them is replaced.
@@ -212,6 +226,7 @@ impl<'a> SlotState<'a> {
         failed: &[&'a Arc<Task>],
         healthy: &[&'a Arc<Task>],
         eligibility: Eligibility,
+        started: UnixMicros,
         rng: &mut dyn RngCore,
         decision: &mut Decision,
     ) -> bool {
@@ -222,7 +237,7 @@ impl<'a> SlotState<'a> {
         let now = UnixMicros::from(self.now);
         // It has not had its turn: the one after it must not have its own any sooner.
         if newest.desired_state == TaskState::Ready as i32
-            && let Start::At(due) = start(newest, &self.others(newest), self.tables, now)
+            && let Start::At(due) = start(newest, &self.others(newest), self.tables, now, started)
         {
             decision.again(due);
             decision.in_progress = true;
@@ -244,7 +259,7 @@ impl<'a> SlotState<'a> {
         let stopped = Arc::new(stopped);
         before.push(&stopped);
         with_created(&mut task, self.now);
-        match start(&task, &before, self.tables, now) {
+        match start(&task, &before, self.tables, now, started) {
             Start::Now => task.desired_state = goal(self.service).into(),
             Start::At(at) | Start::AfterStop(at) => {
                 decision.again(at);
@@ -257,12 +272,26 @@ impl<'a> SlotState<'a> {
         true
     }
 
+    /// Gives a vacant slot a task. Unless the service allows two at once, it waits for those that are still stopping.
+    pub(super) fn fill(&self, rng: &mut dyn RngCore, decision: &mut Decision) {
+        let mut task = self.new_task(rng);
+        let mut earlier = self.tasks.iter().chain(&self.outdated);
+        if earlier.any(|task| is_stopping(task, node_of(task, self.tables)))
+            && !UpdatePlan::of(self.service).start_first
+        {
+            task.desired_state = TaskState::Ready.into();
+            decision.again(self.now.into());
+            decision.in_progress = true;
+        }
+        decision.changes.push(Change::Create(Box::new(task)));
+    }
+
     /// Starts a READY task once it is due.
-    fn start_when_due(&self, task: &Arc<Task>, decision: &mut Decision) {
+    fn start_when_due(&self, task: &Arc<Task>, started: UnixMicros, decision: &mut Decision) {
         if task.desired_state != TaskState::Ready as i32 {
             return;
         }
-        match start(task, &self.others(task), self.tables, self.now.into()) {
+        match start(task, &self.others(task), self.tables, self.now.into(), started) {
             Start::Now => decision.desire(task, goal(self.service)),
             Start::At(at) | Start::AfterStop(at) => {
                 decision.again(at);
@@ -332,7 +361,10 @@ impl<'a> SlotState<'a> {
 
     /// The other tasks of the slot. They count as earlier ones, whatever the clocks of their creators said.
     fn others(&self, task: &Task) -> Vec<&'a Arc<Task>> {
-        self.tasks.iter().copied().filter(|other| other.id != task.id).collect()
+        // Tasks of earlier runs of a job matter only until they have stopped.
+        let earlier_runs =
+            self.outdated.iter().filter(|other| other.desired_state == TaskState::Remove as i32);
+        earlier_runs.chain(&self.tasks).copied().filter(|other| other.id != task.id).collect()
     }
 }
 

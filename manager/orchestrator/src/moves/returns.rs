@@ -114,7 +114,7 @@ async fn spread_evenly(store: &Store, now: SystemTime) {
         return;
     }
     // A large cluster takes a while.
-    let planning = tokio::task::spawn_blocking(move || rebalance(&view, &services, now));
+    let planning = skep_host::spawn_blocking(move || rebalance(&view, &services, now));
     let moves = planning.await.unwrap_or_default();
     if moves.is_empty() {
         return;

@@ -157,7 +157,8 @@ impl SlotState<'_> {
     /// Gives up a move: the task stays, and the new one is deleted or stopped.
     pub(crate) fn give_up_move(&self) -> Decision {
         let wanted = self.wanted();
-        let mut decision = Decision::default();
+        // The other task may be that of an update, which still has to replace this one.
+        let mut decision = Decision { in_progress: wanted.len() > 1, ..Decision::default() };
         let old = wanted.iter().find(|task| TaskMove::planned(task).is_some());
         let Some((old, old_id)) = old.and_then(|old| Some((old, id(old)?))) else {
             return decision;

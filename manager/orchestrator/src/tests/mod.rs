@@ -5,6 +5,7 @@ mod history;
 mod jobs;
 mod maintenance;
 mod moves;
+mod overlaps;
 mod random;
 mod removal;
 mod replicas;

@@ -108,6 +108,8 @@ impl Update {
         now: UnixMicros,
     ) {
         self.total += 1;
+        // The earlier leader's clock may have been ahead.
+        let running = running.map(|since| since.min(now));
         self.watch(task, slot, running);
         match running {
             None => drop(self.in_change.insert(slot, Phase::Starting(task))),

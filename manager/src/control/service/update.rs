@@ -109,7 +109,9 @@ fn roll_back(service: &mut Service, now: Timestamp) -> Result<(), ControlError> 
     }
     mem::swap(&mut service.spec, &mut service.previous_spec);
     mem::swap(&mut service.spec_version, &mut service.previous_spec_version);
-    service.update_status = Some(UpdateStatus {
+    // A job has no rolling update that could end this state. It just runs again.
+    let is_job = service.spec.as_ref().is_some_and(is_job_spec);
+    service.update_status = (!is_job).then(|| UpdateStatus {
         state: UpdateState::RollbackStarted.into(),
         started_at: Some(now),
         message: "manually requested rollback".into(),

@@ -20,7 +20,10 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, OnceLock,
-        atomic::Ordering::{AcqRel, Release},
+        atomic::{
+            AtomicUsize,
+            Ordering::{AcqRel, Relaxed, Release},
+        },
     },
 };
 
@@ -71,6 +74,8 @@ struct Inner {
     members: ArcSwap<Membership>,
     refusals: Refusals,
     unresolved: Arc<Semaphore>,
+    /// Counts requests for addresses.
+    resolver_turn: AtomicUsize,
 }
 
 /// Dropping the last clone closes all connections.
@@ -83,12 +88,15 @@ impl Drop for Inner {
 }
 
 impl Inner {
-    /// The address of the member that has been reachable longest, to ask it for another's address.
+    /// The address of a reachable member, to ask it for another's address. They take turns, because any of them may lag too.
     fn resolver(&self, about: Option<RaftId>) -> Option<String> {
         let others = self.peers.iter().filter(|entry| Some(*entry.key()) != about);
         let reachable = others
             .filter_map(|entry| Some((entry.value().reachable_since()?, entry.value().addr())));
-        reachable.min().map(|(_, addr)| addr)
+        let mut reachable: Vec<_> = reachable.collect();
+        reachable.sort_unstable();
+        let turn = self.resolver_turn.fetch_add(1, Relaxed).checked_rem(reachable.len())?;
+        Some(reachable.swap_remove(turn).1)
     }
 }
 
@@ -113,6 +121,7 @@ impl GrpcTransport {
                 members: ArcSwap::default(),
                 refusals: Refusals::default(),
                 unresolved: Arc::new(Semaphore::new(UNRESOLVED_MAX)),
+                resolver_turn: AtomicUsize::new(0),
             }),
         }
     }
@@ -202,7 +211,7 @@ impl GrpcTransport {
         });
     }
 
-    /// Sends a message to a member with an unknown address, after asking the member that has been reachable longest.
+    /// Sends a message to a member with an unknown address, after asking another member for it.
     fn send_unresolved(&self, to: RaftId, message: raftpb::Message, reports: Arc<dyn Reports>) {
         let lost = move |reports: &dyn Reports, snapshot: bool| {
             reports.unreachable(to);

@@ -3,6 +3,9 @@
 //! Only voters campaign, and a joiner becomes one with the log entry that added it. If it was removed before that, or
 //! has moved, nobody sends it anything, and it would wait for ever. So it sends vote requests to the members it knows,
 //! and ignores the votes. A member that knows of the removal says so, and the others learn the joiner's address.
+//!
+//! A member that does not know its leader, which has joined while it was away, sends the same requests. It can answer only
+//! when the transport has asked another member for the address, and these requests show the transport whom it can ask.
 
 use raft::{
     StateRole,
@@ -10,6 +13,7 @@ use raft::{
 };
 
 use super::Core;
+use crate::RaftId;
 
 /// Election timeouts without a message from a leader before the members are asked, and between further requests.
 const PROBE_ELECTIONS: usize = 2;
@@ -19,8 +23,12 @@ impl Core {
         let raft = &self.raw.raft;
         let silence = raft.election_elapsed;
         let interval = PROBE_ELECTIONS * self.config.timing.election_ticks as usize;
-        let due = silence > 0 && silence.is_multiple_of(interval);
-        if !due || raft.state != StateRole::Follower || raft.promotable() {
+        let is_forgotten = silence > 0 && silence.is_multiple_of(interval) && !raft.promotable();
+        let leader = RaftId(raft.leader_id);
+        let lacks_leader = self.ticks.is_multiple_of(self.config.timing.election_ticks.into())
+            && raft.leader_id != raft::INVALID_ID
+            && self.membership.get(leader).or(self.initial_peers.get(leader)).is_none();
+        if !(is_forgotten || lacks_leader) || raft.state != StateRole::Follower {
             return;
         }
         let mut request = Message::default();

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use skep_api::{Caller, CallerKind, OnDisconnect};
+use skep_objects::task::state;
 use skep_proto::{
-    ids::NodeId,
+    ids::{NodeId, TaskId},
     swarmkit::{
         AssignmentsMessage, AssignmentsRequest, HeartbeatRequest, HeartbeatResponse,
         SessionMessage, SessionRequest, Task, TaskState, TasksMessage, TasksRequest,
@@ -12,6 +13,7 @@ use skep_proto::{
         UpdateVolumeStatusResponse, dispatcher_server::Dispatcher,
     },
 };
+use skep_store::{Store, StoreError};
 use tonic::{Request, Response, Status, async_trait};
 
 use super::{
@@ -70,14 +72,18 @@ impl Dispatcher for DispatcherService {
         let leadership = self.leadership_soon().await?;
         let UpdateTaskStatusRequest { session_id, updates } = request.into_inner();
         leadership.session_or_former(&node, &session_id)?;
+
         let view = leadership.store.view();
-        let mut accepted = Vec::with_capacity(updates.len());
+        let (mut accepted, mut unassigned) = (Vec::with_capacity(updates.len()), Vec::new());
         for update in updates {
             let (Ok(id), Some(status)) = (update.task_id.parse(), update.status) else { continue };
             let Some(task) = view.get::<Task>(&id) else { continue };
+            // After a restore, a task that the worker has run may be another node's. If the report were refused, the
+            // worker would end its session and repeat it for ever.
             if task.node_id != node.as_str() {
-                let text = "cannot update a task not assigned this node";
-                return Err(Status::permission_denied(text));
+                tracing::warn!(%node, task = %id, "a node reports a task that is not assigned to it");
+                unassigned.extend(task.node_id.is_empty().then_some(id));
+                continue;
             }
             // States are compared by number, so an unknown one could never be overtaken. The rest of the report is
             // accepted, because a newer engine would otherwise repeat it for ever.
@@ -86,6 +92,10 @@ impl Dispatcher for DispatcherService {
                 continue;
             }
             accepted.push((id, bounded(status)));
+        }
+        drop(view);
+        if !unassigned.is_empty() {
+            remove_unassigned(&leadership.store, &unassigned).await?;
         }
         leadership.metrics.statuses.inc_by(accepted.len() as u64);
         let mut reports = leadership.reports.lock();
@@ -157,4 +167,19 @@ pub fn calling_node<T>(request: &Request<T>) -> Result<(NodeId, String), Status>
         Status::permission_denied(format!("the caller's certificate names no node: {error}"))
     })?;
     Ok((node, caller.remote_ip().map(|ip| ip.to_string()).unwrap_or_default()))
+}
+
+/// Removes reported tasks that have no node, so that they are replaced. Such a task has run in a history that a restore
+/// has dropped. If it were assigned to its worker again, that would neither start it nor report it once more.
+async fn remove_unassigned(store: &Store, tasks: &[TaskId]) -> Result<(), Status> {
+    let removed = store.update(|tx| {
+        for id in tasks {
+            // It may just have been assigned.
+            if tx.get::<Task>(id).is_some_and(|task| state(task) <= TaskState::Assigned as i32) {
+                tx.remove::<Task>(id)?;
+            }
+        }
+        Ok::<(), StoreError>(())
+    });
+    removed.await.map_err(|error| Status::unavailable(error.to_string()))
 }

@@ -29,9 +29,7 @@ async fn a_node_reports_only_its_own_tasks_and_states_never_regress() {
             .update_task_status(from("w", UpdateTaskStatusRequest { session_id, updates }))
     };
     let report = |task: &str, state: TaskState| report_number(task, state.into());
-    let foreign = "cannot update a task not assigned this node".to_owned();
-    let refused = refusal(report("b", TaskState::Running).await);
-    assert_eq!(refused, (Code::PermissionDenied, foreign));
+    report("b", TaskState::Running).await.unwrap();
     // A state that is none would stand for ever, since nothing is further along: it does not count.
     report_number("a", i32::MAX).await.unwrap();
     report("missing", TaskState::Running).await.unwrap();
@@ -40,9 +38,23 @@ async fn a_node_reports_only_its_own_tasks_and_states_never_regress() {
     until(|| stored().state() == TaskState::Running).await;
     assert_eq!(stored().applied_by, "manager1");
     assert!(stored().applied_at.is_some());
+    let foreign = running.store.view().get_text::<Task>("b").unwrap().status.clone().unwrap();
+    assert_eq!(foreign.state(), TaskState::Ready);
     report("a", TaskState::Starting).await.unwrap();
     sleep(seconds(1)).await;
     assert_eq!(stored().state(), TaskState::Running);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reported_task_without_a_node_is_removed() {
+    let running = Running::with(&[("w", State::Unknown)]).await;
+    let session_id = running.session("w").await.unwrap().next().await.unwrap().session_id;
+    running.store.update(|tx| tx.create(task("restored", "", TaskState::Pending))).await.unwrap();
+    let status = Some(TaskStatus { state: TaskState::Running.into(), ..Default::default() });
+    let updates = vec![TaskStatusUpdate { task_id: "restored".into(), status }];
+    let report = from("w", UpdateTaskStatusRequest { session_id, updates });
+    running.dispatcher.update_task_status(report).await.unwrap();
+    assert_eq!(running.store.view().count::<Task>(), 0);
 }
 
 /// An engine that is newer than the managers would report the same again and again otherwise.

@@ -18,25 +18,16 @@ async fn a_worker_can_report_only_its_own_tasks_in_its_own_session() {
     let other = scene.run("other", &neighbour.node_id).await;
     let before = scene.stored_but(&own.id).await;
 
-    let foreign =
-        (Code::PermissionDenied, "cannot update a task not assigned this node".to_owned());
     let session = (Code::InvalidArgument, "session invalid".to_owned());
     for (door, channel) in scene.routes(0).await {
         let mut client = DispatcherClient::new(channel);
         let report = intruder.report(&other.id, TaskState::Failed);
-        assert_eq!(refusal(client.update_task_status(report).await), foreign, "{door}");
-        // A forbidden update makes the whole report fail, including the allowed updates.
-        let updates = vec![
-            update(&own.id, TaskState::Failed as i32),
-            update(&other.id, TaskState::Failed as i32),
-        ];
-        let report = UpdateTaskStatusRequest { session_id: intruder.session_id.clone(), updates };
-        assert_eq!(refusal(client.update_task_status(report).await), foreign, "{door}");
+        // It is ignored, as `before` shows at the end.
+        client.update_task_status(report).await.unwrap();
         for state in [-1, 1, i32::MAX] {
             let updates = vec![update(&own.id, state)];
             let report =
                 UpdateTaskStatusRequest { session_id: intruder.session_id.clone(), updates };
-            // It is ignored, as `before` shows at the end.
             client.update_task_status(report).await.unwrap();
         }
 

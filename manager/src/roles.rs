@@ -1,5 +1,5 @@
 //! The role manager. It sets each node's role to the desired one, and removes demoted managers and managers without a
-//! node from the raft group. Before that it updates what [pairs](crate::pairing) derive from roles.
+//! node from the raft group, also those whose join was underway when they were demoted or removed. Before that it updates what [pairs](crate::pairing) derive from roles.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -57,7 +57,7 @@ impl RoleManager {
                 self.store.watch(Selector::kinds(&[Kind::Node, Kind::Service]));
             self.pending = view.all::<Node>().filter_map(differing).collect();
             drop(view);
-            let mut evicting = true;
+
             let mut pairs = pairing::Reconciler::new();
             loop {
                 // Register before reading, so that no change is missed.
@@ -65,9 +65,8 @@ impl RoleManager {
                 let mut group_changed = group.changed().fuse();
                 let _ = (&mut group_changed).now_or_never();
                 let pairs_done = pairs.run(&self.store).await;
-                if evicting {
-                    evicting = !self.evict().await;
-                }
+                let evicting = !self.evict().await;
+                self.pending.extend(demoted_members(&self.group.members(), &self.store.view()));
                 for node in self.pending.clone() {
                     if self.reconcile(node).await {
                         self.pending.remove(&node);
@@ -78,32 +77,26 @@ impl RoleManager {
                     commit = watcher.next() => match commit {
                         Ok(commit) => {
                             pairs.observe(&commit);
-                            evicting |= self.apply_commit(&commit);
+                            self.apply_commit(&commit);
                         }
                         // Fell behind: begin again from a view.
                         Err(_) => break,
                     },
-                    () = &mut group_changed, if waiting => {}
+                    () = &mut group_changed => {}
                     () = sleep(RETRY_INTERVAL), if waiting => {}
                 }
             }
         }
     }
 
-    /// Applies a commit. Returns whether a node was removed.
-    fn apply_commit(&mut self, commit: &Commit) -> bool {
-        let mut removed = false;
+    fn apply_commit(&mut self, commit: &Commit) {
         for event in &commit.events {
             let Event::Node(change) = event else { continue };
             match &change.new {
                 Some(node) => self.pending.extend(differing(node)),
-                None => {
-                    self.pending.remove(&change.id.into());
-                    removed = true;
-                }
+                None => drop(self.pending.remove(&change.id.into())),
             }
         }
-        removed
     }
 
     /// Removes members without a node object. Returns whether none is left.
@@ -207,7 +200,7 @@ fn next_step(
     match (node.role(), desired_role(node), member) {
         (NodeRole::Worker, NodeRole::Manager, _) => Step::Promote,
         (NodeRole::Manager, NodeRole::Worker, None) => Step::Demote,
-        (NodeRole::Manager, NodeRole::Worker, Some(member)) => {
+        (_, NodeRole::Worker, Some(member)) => {
             if !removable(member.raft_id) {
                 Step::Wait
             } else if member.raft_id == own_raft_id {
@@ -218,6 +211,15 @@ fn next_step(
         }
         _ => Step::Nothing,
     }
+}
+
+/// The nodes of members that should be workers.
+fn demoted_members(members: &[MemberState], tables: &Tables) -> Vec<NodeId> {
+    let nodes = members.iter().filter_map(|member| tables.get_text::<Node>(&member.node_id));
+    nodes
+        .filter(|node| desired_role(node) == NodeRole::Worker)
+        .filter_map(|node| node.id.parse().ok())
+        .collect()
 }
 
 /// Members without a node object. This manager is left out: others have to remove it.

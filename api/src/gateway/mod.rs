@@ -144,17 +144,20 @@ impl<S> Gateway<S> {
 
 impl<S> Gateway<S> {
     /// Whether to accept manager certificates of demoted nodes. The raft services do, because the raft group knows its
-    /// members better than the store. So does a manager that only forwards the call: its store may be outdated and
+    /// members better than the store; but a demoted node must not join it. So does a manager that only forwards the call: its store may be outdated and
     /// still list a node as a worker that was just promoted. The leader checks again.
     fn former_managers(&self, route: &Route) -> FormerManagers {
         let decided_here = route.on(self.listener) == Exposure::Here
             || self.context.leader.leader() == Leader::Local;
-        match decided_here && !route.is_of_raft() {
+        let is_join = route.method.path == JOIN_PATH;
+        match decided_here && (is_join || !route.is_of_raft()) {
             true => FormerManagers::Refused,
             false => FormerManagers::Admitted,
         }
     }
 }
+
+const JOIN_PATH: &str = "/docker.swarmkit.v1.RaftMembership/Join";
 
 /// The caller of requests on the control socket. Without a certificate it has no id yet.
 fn own_caller(own: Option<&OwnIdentity>) -> Caller {

@@ -3,6 +3,7 @@
 //! The leader answers with a gRPC status. Several errors share a code, and a stock leader uses codes of its own, so the text
 //! decides where the code does not.
 
+use skep_api::raft_service::LOST_LEADERSHIP;
 use tonic::{Code, Status};
 
 use super::NodeError;
@@ -18,6 +19,7 @@ pub fn is_transient(status: &Status) -> bool {
         // The leader could not dial back. That is a matter of this manager's address, and a retry does not change it.
         Code::Unavailable => !status.message().contains(UNREACHABLE_JOINER),
         Code::Unknown => status.message().contains(NO_LEADER),
+        Code::FailedPrecondition => status.message() == LOST_LEADERSHIP,
         // Another manager may answer.
         Code::Aborted | Code::ResourceExhausted | Code::Cancelled | Code::DeadlineExceeded => true,
         _ => false,

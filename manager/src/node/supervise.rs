@@ -97,9 +97,11 @@ pub async fn start(
                     }
                     Some(manager)
                 }
-                // Without a log it had to ask the others. What they say is confirmed while the node runs, as for any node.
-                Err(error) if !joins && error.says_node_removed() => {
+                // Without a log it had to ask the others. They may be away, or have demoted or removed this node. Its
+                // agent finds that out, and meanwhile the manager is tried again.
+                Err(error @ NodeError::Join { .. }) if !joins => {
                     warn!(%error, "the manager of this node does not start");
+                    supervisor.manager_error.send_replace(Some(error.to_string()));
                     None
                 }
                 Err(error) => return Err(error),
@@ -202,15 +204,19 @@ impl Supervisor {
         renewals: &Renewals,
         stop: &CancellationToken,
     ) -> NodeExit {
+        // A manager's certificate without a running manager: its first start found no log.
+        let mut lost_log = first.is_none();
         let mut running = first;
         let mut was_worker = false;
-        let mut lost_log = false;
         loop {
             if stop.is_cancelled() {
                 return NodeExit::Stopped;
             }
             let Some(mut manager) = running.take() else {
-                was_worker |= self.parts.security.identity().role == Role::Worker;
+                if self.parts.security.identity().role == Role::Worker {
+                    (was_worker, lost_log) = (true, false);
+                    self.manager_error.send_replace(None);
+                }
                 tokio::select! {
                     () = role_becomes(&self.parts.security, Role::Manager) => {}
                     () = stop.cancelled() => return NodeExit::Stopped,
@@ -237,8 +243,8 @@ impl Supervisor {
                     Err(error) => {
                         warn!(failing = "manager-start", %error, "starting the manager failed; retrying");
                         if lost_log {
-                            self.manager_error
-                                .send_replace(Some(format!("{LOST_LOG}; not yet: {error}")));
+                            let text = format!("{LOST_LOG}; not yet: {error}");
+                            self.manager_error.send_replace(Some(text));
                         }
                         tokio::select! {
                             () = tokio::time::sleep(RESTART_PAUSE) => {}
@@ -457,7 +463,7 @@ impl Supervisor {
         let (files, key_file, root) = (files.clone(), key_file.clone(), security.root());
         let credentials = self.manager_credentials.lock().clone();
         let work = move || to(&files, &root, &key_file, credentials);
-        let done = tokio::task::spawn_blocking(work).await;
+        let done = skep_host::spawn_blocking(work).await;
         done.map_err(|error| NodeError::Ended(error.to_string()))?
     }
 

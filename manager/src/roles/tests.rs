@@ -35,6 +35,7 @@ fn what_is_next_for_a_node() {
         (Manager, Worker, Some(own), true, Step::HandOver),
         (Manager, Worker, Some(own), false, Step::Wait),
         (Manager, Worker, None, false, Step::Demote),
+        (Worker, Worker, Some(2), true, Step::RemoveMember(2)),
     ];
     for (role, desired, raft_id, removable, expected) in table {
         let node = node("n", role, desired);
@@ -126,4 +127,17 @@ async fn members_without_a_node_are_evicted_at_the_start_and_when_the_node_is_re
     managed.store.update(|tx| tx.remove::<Node>(&id)).await.unwrap();
     sleep(Duration::from_secs(1)).await;
     assert_eq!(managed.group.asked(), ["remove 2", "remove 3"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_joins_after_its_demotion_is_removed_again() {
+    let nodes = [
+        node("a", NodeRole::Manager, NodeRole::Manager),
+        node("b", NodeRole::Worker, NodeRole::Worker),
+    ];
+    let managed = Managed::with(&["a"], nodes).await;
+    sleep(Duration::from_secs(1)).await;
+    managed.group.join(2, "b");
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(managed.group.asked(), ["remove 2"]);
 }

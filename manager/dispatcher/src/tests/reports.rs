@@ -9,9 +9,8 @@ use skep_proto::swarmkit::{
     update_task_status_request::TaskStatusUpdate,
 };
 use tokio::time::sleep;
-use tonic::Code;
 
-use super::{Running, from, refusal, seconds, task, until};
+use super::{Running, from, seconds, task, until};
 
 #[tokio::test(start_paused = true)]
 async fn a_node_reports_only_its_own_tasks_and_states_never_regress() {

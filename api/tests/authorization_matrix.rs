@@ -144,7 +144,7 @@ fn cases(home: &Cluster, manager: &Manager) -> Vec<Case> {
             "worker, passed on by a former manager",
             channel(&home.node("former-manager", Role::Manager), addr),
             forwarded!("worker-1", "cluster-1", "swarm-worker"),
-            |m| match (m.access.insecure, route(m.path).expect("a route").is_of_raft()) {
+            |m| match (m.access.insecure, is_judged_by_raft(m)) {
                 (true, _) => Served("anonymous", ""),
                 (_, false) => Denied("unauthorized forwarder role: node former-manager is not"),
                 (_, true) => Denied("unauthorized forwarded role, expecting: [swarm-manager]"),
@@ -222,9 +222,12 @@ fn cases(home: &Cluster, manager: &Manager) -> Vec<Case> {
 
 /// Whether workers may not call it, and the raft group does not judge by itself who may.
 fn is_for_current_managers(method: &Method) -> bool {
-    !method.access.worker
-        && !method.access.insecure
-        && !route(method.path).expect("a route").is_of_raft()
+    !method.access.worker && !method.access.insecure && !is_judged_by_raft(method)
+}
+
+/// The raft group knows its members, but not who may become one.
+fn is_judged_by_raft(method: &Method) -> bool {
+    route(method.path).expect("a route").is_of_raft() && !method.path.ends_with("/Join")
 }
 
 fn outcome(answer: &Answer) -> String {

@@ -118,7 +118,7 @@ fn assert_enough_run(tables: &Tables, moved: &Task) {
 }
 
 /// Whether there is a reason to stop the task: it ended, or its node keeps no tasks, or its service is gone, wants another spec
-/// or fewer tasks, or has another task in its slot.
+/// or fewer tasks, or has another task in its slot, wanted or completed.
 fn has_cause(tables: &Tables, task: &Task) -> bool {
     let node = tables.get_text::<Node>(&task.node_id).map(|node| &**node);
     let displaced = !task.node_id.is_empty() && is_unavailable(node);
@@ -136,7 +136,12 @@ fn has_cause(tables: &Tables, task: &Task) -> bool {
         Some(Mode::Replicated(mode)) if others.len() as u64 >= mode.replicas => return true,
         Some(Mode::ReplicatedJob(_) | Mode::GlobalJob(_)) => {
             let run = service.job_status.as_ref().and_then(|status| status.job_iteration);
-            if task.job_iteration != run {
+            let is_done = |other: &std::sync::Arc<Task>| {
+                other.job_iteration == run && state(other) == TaskState::Complete as i32
+            };
+            if task.job_iteration != run
+                || tables.find::<Task>(By::Slot(id, task.slot)).any(is_done)
+            {
                 return true;
             }
         }

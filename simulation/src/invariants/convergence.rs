@@ -1,6 +1,6 @@
 //! After the faults have ended, the swarm reaches its desired state. The errors say what is missing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use skep_deployer::history::{History, is_unfinished};
 use skep_objects::{
@@ -183,25 +183,30 @@ fn check_workers(world: &World, tables: &Tables) -> Result<(), String> {
     Ok(())
 }
 
-/// All deployments have ended, and one that is complete has left no mixed versions.
+/// All deployments have ended, and if the last one is complete, the stack has its images.
 fn check_stack(tables: &Tables) -> Result<(), String> {
     let history = History::read(tables, STACK)
         .map_err(|error| format!("the stack's history cannot be read: {error:?}"))?;
     if let Some(record) = history.records.iter().find(|record| is_unfinished(&record.deployment)) {
         return Err(format!("deployment {} has not ended", record.deployment.number));
     }
+    let newest = history.records.first();
+    let Some(newest) =
+        newest.filter(|newest| newest.deployment.state() == DeploymentState::Complete)
+    else {
+        return Ok(());
+    };
+    let number = newest.deployment.number;
+    let content =
+        newest.content(tables).ok_or_else(|| format!("deployment {number} has no content"))?;
+    let specs = content.services.iter().filter_map(|service| service.spec.as_ref());
+    let deployed: BTreeSet<&str> = specs.map(|spec| image(spec.task.as_deref())).collect();
     let services = tables.all::<Service>().filter(|service| is_of_stack(service));
-    let images: BTreeMap<&str, _> =
-        services.map(|service| (image(task_spec(service)), service.name())).collect();
-    match history.records.first() {
-        Some(newest)
-            if newest.deployment.state() == DeploymentState::Complete && images.len() != 1 =>
-        {
-            Err(format!(
-                "deployment {} is complete, and the stack has {images:?}",
-                newest.deployment.number
-            ))
-        }
-        _ => Ok(()),
+    let found: BTreeSet<&str> = services.map(|service| image(task_spec(service))).collect();
+    if found != deployed {
+        return Err(format!(
+            "deployment {number} of {deployed:?} is complete, and the stack has {found:?}"
+        ));
     }
+    Ok(())
 }

@@ -2,7 +2,7 @@
 
 use skep_objects::task::{REJECTED_BY_CONSTRAINT_ENFORCER, is_wanted};
 use skep_proto::{
-    moves::{Drain, MOVE_LABEL, MOVED_LABEL},
+    moves::{Drain, MoveReason, TaskMove},
     swarmkit::{
         Node, Service, Task, TaskState, node_spec::Availability, node_status::State,
         service_spec::Mode,
@@ -68,16 +68,20 @@ fn must_leave(node: &Node, task: &Task) -> bool {
         || !meets_constraints(node, task)
 }
 
-/// Whether it is to move, or was to replace a task whose move is given up.
+/// Whether it moves to rebalance, or was to replace a task whose move is given up. A move from a node that is not emptied any
+/// more is no reason.
 fn is_moving(tables: &Tables, task: &Task) -> bool {
     let task = tables.get_text::<Task>(&task.id).map_or(task, |task| task);
-    let has = |label| {
-        task.annotations.as_ref().is_some_and(|annotations| annotations.labels.contains_key(label))
-    };
     let is_other_in_slot = |other: &Task| {
         (&other.service_id, other.slot) == (&task.service_id, task.slot)
             && other.id != task.id
             && is_wanted(other)
     };
-    has(MOVE_LABEL) || has(MOVED_LABEL) && tables.all::<Task>().any(|other| is_other_in_slot(other))
+    match TaskMove::planned(task) {
+        Some(planned) => planned.reason == MoveReason::Rebalance,
+        None => {
+            TaskMove::made(task).is_some()
+                && tables.all::<Task>().any(|other| is_other_in_slot(other))
+        }
+    }
 }

@@ -107,10 +107,6 @@ impl Faults {
     }
 
     pub fn step(&mut self, world: &mut World) {
-        if self.next.is_some_and(|next| next <= world.now()) {
-            self.start(world);
-            self.begin(world);
-        }
         for host in 0..world.daemons().count() {
             let machine = &world.machines[host];
             if machine.host.disk.has_lost_power() {
@@ -122,6 +118,10 @@ impl Faults {
             } else if machine.daemon().is_some_and(|process| process.has_exited()) {
                 world.kill(host);
             }
+        }
+        if self.next.is_some_and(|next| next <= world.now()) {
+            self.start(world);
+            self.begin(world);
         }
         let now = world.now();
         for fault in self.active.extract_if(.., |fault| fault.until <= now) {

@@ -1,7 +1,6 @@
 //! A slot runs one task at a time, or two if its service is updated start-first.
 //!
-//! With stop-first, a task that is told to stop still counts, unless its node was lost or the swarm was restored: nobody can
-//! know when that one stops.
+//! With stop-first, a task that is told to stop still counts, unless its node was lost: nobody can know when that one stops.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,11 +15,13 @@ use super::change::{Change, state, task_name};
 pub struct Slots {
     /// Tasks whose node was down, silent or removed at some time.
     given_up: BTreeSet<String>,
+    /// Tasks of a backup, whose states may be outdated.
+    restored: BTreeSet<String>,
 }
 
 impl Slots {
     pub fn restored(&mut self, tables: &Tables) {
-        self.given_up.extend(tables.all::<Task>().map(|task| task.id.clone()));
+        self.restored.extend(tables.all::<Task>().map(|task| task.id.clone()));
     }
 
     pub fn check(&mut self, change: &Change) -> Result<(), String> {
@@ -30,7 +31,8 @@ impl Slots {
                 self.given_up.insert(task.id.clone());
             }
             let has_started = (TaskState::Starting..=TaskState::Running).contains(&state(task));
-            if has_started && (is_wanted(task) || !self.given_up.contains(&task.id)) {
+            let counts = is_wanted(task) || !self.given_up.contains(&task.id);
+            if has_started && counts && !self.restored.contains(&task.id) {
                 // The slots of a global service are its nodes.
                 let node = if task.slot == 0 { &*task.node_id } else { "" };
                 slots.entry((&task.service_id, task.slot, node)).or_default().push(task);

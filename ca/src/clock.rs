@@ -94,9 +94,12 @@ impl Clock {
         }
     }
 
-    /// Resolves after `duration` on this clock. Safe to drop.
+    /// Resolves after `duration`, also if the system clock is set back meanwhile. [`Clock::advance`] counts. Safe to drop.
     pub async fn sleep(&self, duration: Duration) {
-        self.sleep_until(self.now() + duration).await;
+        match &self.0 {
+            Source::System | Source::Function(_) => tokio::time::sleep(duration).await,
+            Source::Shifted(_) | Source::Manual(_) => self.sleep_until(self.now() + duration).await,
+        }
     }
 }
 
@@ -176,5 +179,16 @@ mod tests {
         tokio::task::yield_now().await;
         clock.advance(Duration::from_secs(86_401));
         sleeper.await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_sleep_is_not_prolonged_by_a_clock_that_is_set_back() {
+        let start = Instant::now();
+        let clock = Clock::from_fn(move || match start.elapsed() {
+            Duration::ZERO => UNIX_EPOCH + Duration::from_secs(600),
+            elapsed => UNIX_EPOCH + elapsed,
+        });
+        clock.sleep(Duration::from_secs(1)).await;
+        assert_eq!(start.elapsed(), Duration::from_secs(1));
     }
 }

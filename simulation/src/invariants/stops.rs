@@ -15,13 +15,16 @@ use super::{
     jobs::completed_slots,
     placement::meets_constraints,
 };
+use crate::operator::specs::is_failing;
 
 pub fn check(change: &Change) -> Result<(), String> {
     for (old, new) in change.of::<Task>() {
         let has_started =
             |task: &&Task| (TaskState::Starting..=TaskState::Running).contains(&state(task));
         let Some(task) = old.filter(has_started).filter(|task| is_wanted(task)) else { continue };
-        let is_stopped = new.is_none_or(|new| {
+        // A task can exit, be replaced and be deleted within one step.
+        let may_have_exited = is_failing(task.spec.as_deref());
+        let is_stopped = new.map_or(!may_have_exited, |new| {
             let message = new.status.as_ref().map_or("", |status| &status.message);
             message == REJECTED_BY_CONSTRAINT_ENFORCER
                 || !is_wanted(new) && state(new) <= TaskState::Running

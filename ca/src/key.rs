@@ -169,7 +169,9 @@ impl NodeKey {
         let sign = || self.signer()?.sign(body).map_err(|_| KeyError::Provider);
         let mut signature = sign()?;
         // A simulation cannot seed the provider's random numbers, so they must not decide the size of any message.
-        while skep_host::simulated::current().is_some() && signature.len() != P256_SIGNATURE_LEN {
+        let has_fixed_length = skep_host::simulated::current().is_some()
+            && self.signer()?.scheme() == SignatureScheme::ECDSA_NISTP256_SHA256;
+        while has_fixed_length && signature.len() != P256_SIGNATURE_LEN {
             signature = sign()?;
         }
         Ok(yasna::construct_der(|writer| {

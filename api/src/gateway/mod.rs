@@ -144,8 +144,8 @@ impl<S> Gateway<S> {
 
 impl<S> Gateway<S> {
     /// Whether to accept manager certificates of demoted nodes. The raft services do, because the raft group knows its
-    /// members better than the store; but a demoted node must not join it. So does a manager that only forwards the call: its store may be outdated and
-    /// still list a node as a worker that was just promoted. The leader checks again.
+    /// members better than the store. So does a manager that only forwards the call: its store may be outdated and
+    /// still list a node as a worker that was just promoted. The leader checks again, also for a join of the raft group.
     fn former_managers(&self, route: &Route) -> FormerManagers {
         let decided_here = route.on(self.listener) == Exposure::Here
             || self.context.leader.leader() == Leader::Local;

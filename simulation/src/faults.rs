@@ -13,6 +13,8 @@ use crate::{
 
 /// Fault durations in milliseconds: around the timeouts of raft, of TCP and of heartbeats, and beyond all of them.
 const DURATIONS: [u64; 8] = [50, 400, 1_500, 4_000, 8_000, 14_000, 25_000, 50_000];
+/// The share of a daemon's partitions that cut only its link to one other daemon. Workers must survive those.
+const MANAGER_LINK_SHARE: f64 = 0.4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultKind {
@@ -165,7 +167,11 @@ impl Faults {
         let share = pick(rng, &[0.4, 1.0]);
         let others =
             (0..world.machines.len()).filter(|other| *other != host && rng.random_bool(share));
-        let outgoing: Vec<_> = others.map(|other| (host, other)).collect();
+        let mut outgoing: Vec<_> = others.map(|other| (host, other)).collect();
+        if host < world.daemons().count() && rng.random_bool(MANAGER_LINK_SHARE) {
+            let other = rng.random_range(0..world.daemons().count());
+            outgoing = (other != host).then_some((host, other)).into_iter().collect();
+        }
         let incoming: Vec<_> = outgoing.iter().map(|&(from, to)| (to, from)).collect();
         let both = [outgoing.clone(), incoming.clone()].concat();
         match kind {

@@ -1,5 +1,5 @@
 //! A worker that runs and has a working network is never declared down, whatever happens to the processes, disks and
-//! clocks of a minority of the managers. Its tasks would be restarted for nothing.
+//! clocks of a minority of the managers, or to one link between managers. Its tasks would be restarted for nothing.
 //!
 //! A worker tries the managers that it knows at random, with a growing delay. If most are gone, that can take any time.
 
@@ -27,8 +27,19 @@ impl Liveness {
             world.daemons().filter(|machine| machine.is_running() && machine.manager().is_some());
         self.last_managed.extend(managers.map(|machine| (machine.host.id, world.now())));
         let present = self.last_managed.values().filter(|at| **at == world.now()).count();
-        let has_outages = 2 * present <= self.last_managed.len()
-            || world.network.lock().outages != Default::default();
+        let outages = &world.network.lock().outages;
+        let is_tolerated = match outages.cut.first() {
+            None => 2 * present > self.last_managed.len(),
+            Some(&(one, other)) => {
+                let is_manager = |host| self.last_managed.contains_key(&host);
+                outages.cut.iter().all(|link| [(one, other), (other, one)].contains(link))
+                    && is_manager(one)
+                    && is_manager(other)
+                    && present == self.last_managed.len()
+                    && present > 2
+            }
+        };
+        let has_outages = !is_tolerated || !outages.refusing.is_empty();
         for machine in world.machines.iter().filter(|machine| has_outages || !machine.is_running())
         {
             self.last_fault.insert(machine.host.id, world.now());

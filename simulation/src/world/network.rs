@@ -84,7 +84,7 @@ struct Backlog {
 }
 
 /// What is wrong with the network.
-#[derive(Default, PartialEq)]
+#[derive(Default)]
 pub struct Outages {
     /// Nothing gets from the first machine to the second.
     pub cut: BTreeSet<(HostId, HostId)>,

@@ -79,7 +79,7 @@ fn templating(object: &Entry) -> Result<Option<Driver<'static>>, Error> {
 fn data(stack: &Stack, object: &Entry, budget: &mut Budget) -> Result<Bytes, Error> {
     let sources = [object.get("file"), object.get("environment"), object.get("content")];
     let data = match sources {
-        [Some(file), None, None] => read(&file),
+        [Some(file), None, None] => read_file(file.text()?, &file),
         [None, Some(variable), None] => {
             let name = variable.text()?;
             let value = stack.variables.get(name);
@@ -93,14 +93,14 @@ fn data(stack: &Stack, object: &Entry, budget: &mut Budget) -> Result<Bytes, Err
     Ok(data)
 }
 
-fn read(file: &Entry) -> Result<Bytes, Error> {
-    let path = file.text()?;
+/// Reads the file that `entry` names.
+pub fn read_file(path: &str, entry: &Entry) -> Result<Bytes, Error> {
     let mut bytes = Vec::new();
     File::open(path)
         .and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes))
-        .map_err(|error| file.refuse(format_args!("{path}: {error}")))?;
+        .map_err(|error| entry.refuse(format_args!("{path}: {error}")))?;
     if bytes.len() as u64 > BYTES_MAX {
-        return Err(file.refuse(format_args!("{path} is larger than {BYTES_MAX} bytes")));
+        return Err(entry.refuse(format_args!("{path} is larger than {BYTES_MAX} bytes")));
     }
     Ok(bytes.into())
 }

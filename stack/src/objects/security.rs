@@ -1,9 +1,8 @@
 //! The privileges of a container: `security_opt` and `credential_spec`.
 
-use std::fs;
-
 use skep_shapes::{AppArmorOpts, CredentialSpec, Privileges, SeccompOpts};
 
+use super::payloads::read_file;
 use crate::{
     Error,
     forms::{
@@ -42,10 +41,8 @@ fn apply(
             privileges.seccomp = Some(SeccompOpts { mode, ..SeccompOpts::default() });
         }
         SecurityOption::SeccompProfile(path) => {
-            let profile =
-                fs::read(path).map_err(|error| entry.refuse(format_args!("{path}: {error}")))?;
-            let mode = "custom".into();
-            privileges.seccomp = Some(SeccompOpts { mode, profile: profile.into() });
+            let profile = read_file(path, entry)?;
+            privileges.seccomp = Some(SeccompOpts { mode: "custom".into(), profile });
         }
         SecurityOption::SELinuxDisabled => {
             privileges.selinux_context.get_or_insert_default().disable = true;

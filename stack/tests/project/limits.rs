@@ -122,6 +122,12 @@ fn included_files_and_ports_have_a_limit() {
     );
 }
 
+#[test]
+fn an_endless_seccomp_profile_is_refused() {
+    let error = service("security_opt: [seccomp=/dev/zero]").error();
+    assert!(error.ends_with("/dev/zero is larger than 4194304 bytes"), "{error}");
+}
+
 /// More seeds with `SKEP_STACK_SEEDS`.
 #[test]
 fn damaged_files_are_errors_and_not_panics() {

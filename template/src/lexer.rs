@@ -166,9 +166,23 @@ fn number(rest: &str) -> Result<(Token<'_>, &str), &'static str> {
         }
         end += 1;
     }
-    if bytes[sign..end].iter().any(u8::is_ascii_digit) {
-        Ok(literal(rest, end))
-    } else {
-        Err("bad number syntax")
+    if is_number(&rest[sign..end]) { Ok(literal(rest, end)) } else { Err("bad number syntax") }
+}
+
+/// Whether Go reads a text without a sign as a number.
+fn is_number(text: &str) -> bool {
+    let text = text.strip_suffix('i').unwrap_or(text).replace('_', "").to_ascii_lowercase();
+    let are_digits =
+        |text: &str, radix| !text.is_empty() && text.chars().all(|c| c.is_digit(radix));
+    match text.split_at_checked(2) {
+        Some(("0b", digits)) => are_digits(digits, 2),
+        Some(("0o", digits)) => are_digits(digits, 8),
+        Some(("0x", digits)) => match digits.split_once('p') {
+            Some((mantissa, exponent)) => {
+                are_digits(&mantissa.replacen('.', "", 1), 16) && exponent.parse::<i32>().is_ok()
+            }
+            None => are_digits(digits, 16),
+        },
+        _ => !text.starts_with(char::is_alphabetic) && text.parse::<f64>().is_ok(),
     }
 }

@@ -119,6 +119,17 @@ mod tests {
     }
 
     #[test]
+    fn numbers_are_those_of_go() {
+        let is_valid = |number| parse(&format!("{{{{{number}}}}}"), &Any::<true>).is_ok();
+        for number in "0 -3 +1_000 .5 1. 1e-3 0x1F 0x1.8p-2 0o17 0b11 2i".split(' ') {
+            assert!(is_valid(number), "{number}");
+        }
+        for number in ".5nP-n 1st 1.2.3 1e 0x 0x1.8 0b2 -inf1 -inf -".split(' ') {
+            assert!(!is_valid(number), "{number}");
+        }
+    }
+
+    #[test]
     fn a_variable_of_a_block_lasts_until_its_end() {
         assert!(parse("{{with $x := .}}{{else}}{{$x}}{{end}}", &Any::<true>).is_ok());
         assert_eq!(

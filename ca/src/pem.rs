@@ -134,10 +134,11 @@ fn decode_block<'a>(
         if line.contains(&b':') {
             let text = std::str::from_utf8(line).map_err(|_| PemError::Header(label.clone()))?;
             let (name, value) = text.split_once(':').ok_or(PemError::Header(label.clone()))?;
+            let name = name.trim();
             if !encoded.is_empty() || name.is_empty() || headers.len() == HEADERS_MAX {
                 return Err(PemError::Header(label));
             }
-            headers.insert(name.trim().to_owned(), value.trim().to_owned());
+            headers.insert(name.to_owned(), value.trim().to_owned());
         } else {
             encoded.extend_from_slice(line);
         }
@@ -173,6 +174,8 @@ mod tests {
         for (text, error) in [
             ("", PemError::Empty),
             ("hello", PemError::Empty),
+            // This name would be written back empty, and the file could not be read again.
+            ("-----BEGIN X-----\n\u{b}: a\n-----END X-----", PemError::Header(x())),
             ("-----BEGIN X-----\nAAAA\n", PemError::Unterminated(x())),
             ("-----BEGIN X-----\nAAAA\n-----END Y-----\n", PemError::Unterminated(x())),
             ("-----BEGIN X-----\nA?AA\n-----END X-----\n", PemError::Contents(x())),

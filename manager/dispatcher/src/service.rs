@@ -75,13 +75,14 @@ impl Dispatcher for DispatcherService {
 
         let view = leadership.store.view();
         let (mut accepted, mut unassigned) = (Vec::with_capacity(updates.len()), Vec::new());
+        let mut foreign = 0;
         for update in updates {
             let (Ok(id), Some(status)) = (update.task_id.parse(), update.status) else { continue };
             let Some(task) = view.get::<Task>(&id) else { continue };
             // After a restore, a task that the worker has run may be another node's. If the report were refused, the
             // worker would end its session and repeat it for ever.
             if task.node_id != node.as_str() {
-                tracing::warn!(%node, task = %id, "a node reports a task that is not assigned to it");
+                foreign += 1;
                 unassigned.extend(task.node_id.is_empty().then_some(id));
                 continue;
             }
@@ -94,6 +95,9 @@ impl Dispatcher for DispatcherService {
             accepted.push((id, bounded(status)));
         }
         drop(view);
+        if foreign > 0 {
+            tracing::warn!(%node, tasks = foreign, "a node reports tasks that are not assigned to it");
+        }
         if !unassigned.is_empty() {
             remove_unassigned(&leadership.store, &unassigned).await?;
         }

@@ -6,12 +6,12 @@ use std::{
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::{Command, Stdio},
+    sync::Mutex,
 };
 
 use serde_json::Value;
-use tempfile::TempDir;
 
-use crate::skepd_process::Skepd;
+use crate::{packages, requirements::skipped, skepd_process::Skepd};
 
 /// The folder with the released versions.
 const VARIABLE: &str = "SKEP_TEST_RELEASED";
@@ -20,15 +20,13 @@ const VARIABLE: &str = "SKEP_TEST_RELEASED";
 pub struct Release {
     folder: PathBuf,
     /// Its unpacked programs.
-    programs: TempDir,
+    programs: PathBuf,
 }
 
 /// All released versions; empty if the tests are skipped.
 pub fn releases() -> Vec<Release> {
     let Some(folder) = std::env::var_os(VARIABLE) else {
-        let skipped = format!("skipped: {VARIABLE} does not name the folder of released versions");
-        assert!(std::env::var_os("SKEP_TEST_REQUIRE_ALL").is_none(), "{skipped}");
-        println!("{skipped}");
+        skipped(Some(format!("skipped: {VARIABLE} does not name the folder of released versions")));
         return Vec::new();
     };
     let folder = PathBuf::from(folder);
@@ -40,16 +38,22 @@ pub fn releases() -> Vec<Release> {
 }
 
 impl Release {
+    /// Unpacks the programs once for all runs, beside the running test.
     fn unpack(folder: PathBuf) -> Release {
-        let programs = tempfile::tempdir().unwrap();
-        for name in ["skepd", "skep"] {
-            let packed = folder.join(format!("{name}-x86_64-linux.xz"));
-            let program = programs.path().join(name);
-            let unpacked = File::create(&program).unwrap();
-            run(Command::new("xz").arg("-dc").arg(&packed).stdout(unpacked));
-            fs::set_permissions(&program, Permissions::from_mode(0o755)).unwrap();
-        }
-        Release { folder, programs }
+        static UNPACKING: Mutex<()> = Mutex::new(());
+        let _one_at_a_time = UNPACKING.lock();
+        let all = std::env::current_exe().unwrap().with_file_name("released");
+        let version = folder.file_name().unwrap().to_string_lossy();
+        let programs = packages::installed(&all, &version, |programs| {
+            for name in ["skepd", "skep"] {
+                let packed = folder.join(format!("{name}-x86_64-linux.xz"));
+                let unpacked = File::create(programs.join(name)).unwrap();
+                run(Command::new("xz").arg("-dc").arg(&packed).stdout(unpacked));
+                fs::set_permissions(programs.join(name), Permissions::from_mode(0o755)).unwrap();
+            }
+            Ok(())
+        });
+        Release { programs: programs.expect("unpacking panics if it fails"), folder }
     }
 
     /// The name of its folder.
@@ -59,12 +63,12 @@ impl Release {
 
     /// Its `skepd`.
     pub fn skepd(&self) -> PathBuf {
-        self.programs.path().join("skepd")
+        self.programs.join("skepd")
     }
 
     /// Its `skep`.
     pub fn skep_program(&self) -> PathBuf {
-        self.programs.path().join("skep")
+        self.programs.join("skep")
     }
 
     /// The output of its `skep` for a daemon of any version.

@@ -1,5 +1,7 @@
 //! What a test needs on the machine, and whether to skip it.
 
+use std::io::{self, Write as _};
+
 /// What is missing to run `what` as root with these programs; `None` if nothing is.
 pub fn missing(what: &str, programs: &[&str]) -> Option<String> {
     if !rustix::process::geteuid().is_root() {
@@ -18,11 +20,13 @@ pub fn missing_programs(what: &str, programs: &[&str]) -> Option<String> {
     (!absent.is_empty()).then(|| format!("skipped: {what} need {}", absent.join(", ")))
 }
 
-/// Whether to skip a test because something is missing; prints the reason. Panics instead if `SKEP_TEST_REQUIRE_ALL` is
+/// Whether to skip a test because something is missing; prints the test and the reason. Panics instead if `SKEP_TEST_REQUIRE_ALL` is
 /// set, so that no test is skipped where all should run.
 pub fn skipped(missing: Option<String>) -> bool {
     let Some(skipped) = missing else { return false };
     assert!(std::env::var_os("SKEP_TEST_REQUIRE_ALL").is_none(), "{skipped}");
-    println!("{skipped}");
+    // `eprintln!` would be captured, and the output of a test that passes is not shown.
+    let test = std::thread::current().name().unwrap_or_default().to_owned();
+    let _ = io::stderr().write_all(format!("{skipped} ({test})\n").as_bytes());
     true
 }

@@ -2,8 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-/// Interval between checks.
-const POLL_INTERVAL: Duration = Duration::from_millis(25);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(25);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
+
+/// The delay before the next check. It grows with the time waited, because checks take CPU time from other tests.
+fn poll_interval(started: Instant) -> Duration {
+    (started.elapsed() / 8).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)
+}
 
 /// A condition was not met in time.
 #[derive(Debug, thiserror::Error)]
@@ -23,16 +28,16 @@ pub async fn until<T, E: std::fmt::Display>(
     limit: Duration,
     mut probe: impl AsyncFnMut() -> Result<T, E>,
 ) -> Result<T, NotInTime> {
-    let deadline = Instant::now() + limit;
+    let started = Instant::now();
     loop {
         let last = match probe().await {
             Ok(value) => return Ok(value),
             Err(last) => last.to_string(),
         };
-        if Instant::now() >= deadline {
+        if started.elapsed() >= limit {
             return Err(NotInTime { what: what.to_owned(), limit, last });
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(poll_interval(started)).await;
     }
 }
 
@@ -42,15 +47,15 @@ pub fn until_blocking<T, E: std::fmt::Display>(
     limit: Duration,
     mut probe: impl FnMut() -> Result<T, E>,
 ) -> Result<T, NotInTime> {
-    let deadline = Instant::now() + limit;
+    let started = Instant::now();
     loop {
         let last = match probe() {
             Ok(value) => return Ok(value),
             Err(last) => last.to_string(),
         };
-        if Instant::now() >= deadline {
+        if started.elapsed() >= limit {
             return Err(NotInTime { what: what.to_owned(), limit, last });
         }
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep(poll_interval(started));
     }
 }

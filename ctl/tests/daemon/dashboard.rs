@@ -15,7 +15,7 @@ use skep_testkit::{
     skepd_process::{Skepd, SkepdCluster, SkepdOptions},
 };
 
-use crate::skepd::{Daemon, SKEP, programs};
+use crate::daemon::skepd::{Daemon, SKEP, programs};
 
 /// The browser's driver and the accessibility check.
 const PACKAGES: [&str; 2] = ["playwright-core@1.66.0", "axe-core@4.14.1"];

@@ -1,6 +1,6 @@
 //! What `skepd dev` tells its user to type.
 
-use crate::skepd::{Daemon, text};
+use crate::daemon::skepd::{Daemon, text};
 
 #[test]
 fn the_first_command_works_as_it_is_printed() {

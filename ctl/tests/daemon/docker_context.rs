@@ -2,7 +2,7 @@
 
 use skep_testkit::requirements::{missing_programs, skipped};
 
-use crate::skepd::{Daemon, text};
+use crate::daemon::skepd::{Daemon, text};
 
 #[test]
 fn docker_uses_skep_until_the_previous_context_is_restored() {

@@ -8,7 +8,7 @@ use skep_testkit::{
     wait,
 };
 
-use crate::skepd::SKEP;
+use crate::daemon::skepd::SKEP;
 
 /// The ids of the findings of these severities, and the exit code.
 fn doctor(manager: &Skepd, severities: &[&str]) -> (Vec<String>, Option<i32>) {

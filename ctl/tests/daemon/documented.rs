@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, path::Path, process::Command};
 
 use skep_testkit::examples::{examples, examples_marked, files, lines_match};
 
-use crate::skepd::{Daemon, SKEP, text};
+use crate::daemon::skepd::{Daemon, SKEP, text};
 
 fn document(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(name);

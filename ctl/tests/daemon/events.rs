@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use crate::skepd::{Daemon, text};
+use crate::daemon::skepd::{Daemon, text};
 
 /// Creates configs with these names, one after the other.
 fn create(daemon: &Daemon, names: &[String]) {

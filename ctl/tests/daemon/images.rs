@@ -10,7 +10,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde_json::{Value, json};
 use skep_testkit::requirements::{missing_programs, skipped};
 
-use crate::{
+use crate::daemon::{
     docker_registry::{ACCOUNT, DOCKER_IMAGE, DockerRegistry, OCI_IMAGE},
     skepd::{Daemon, text},
 };
@@ -186,7 +186,7 @@ fn a_credential_helper_supplies_the_password() {
 fn lookups_use_the_proxy_in_the_environment() {
     let daemon = Daemon::init();
     let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
-    let mut skep = Command::new(crate::skepd::SKEP);
+    let mut skep = Command::new(crate::daemon::skepd::SKEP);
     skep.args(["service", "create", "--detach", "registry.test/app"]).env_clear();
     skep.env("SKEP_SOCKET", daemon.socket()).env("SKEP_ENGINE_CONFIG", daemon.folder());
     skep.env("HTTPS_PROXY", format!("http://{}", proxy.local_addr().unwrap()));

@@ -1,6 +1,6 @@
 //! A manager and its engine are one node.
 
-use crate::skepd::{Daemon, text};
+use crate::daemon::skepd::{Daemon, text};
 
 const STACK: &str = "
 services:

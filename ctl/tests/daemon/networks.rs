@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use skep_testkit::wait::until_blocking;
 
-use crate::skepd::{Daemon, text};
+use crate::daemon::skepd::{Daemon, text};
 
 /// Timeout for the allocation of a network.
 const ALLOCATION_MAX: Duration = Duration::from_secs(30);

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fs, os::unix::fs::PermissionsExt as _, path::Pa
 
 use skep_testkit::wait::until_blocking;
 
-use crate::skepd::{Daemon, text};
+use crate::daemon::skepd::{Daemon, text};
 
 /// Stands in every place where a secret can be.
 const MARKER: &str = "hunter2-marker";

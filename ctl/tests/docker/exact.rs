@@ -11,7 +11,7 @@ use skep_testkit::{docker_hosts::DockerHost, wait};
 use tokio::task::block_in_place;
 use tonic::transport::Channel;
 
-use crate::ENGINE_LIMIT;
+use crate::docker::ENGINE_LIMIT;
 
 /// The version of the API that the engine has.
 const MINOR: u32 = 41;

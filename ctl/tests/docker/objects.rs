@@ -29,7 +29,7 @@ use skep_proto::{
 use skep_testkit::wait;
 use tonic::transport::Channel;
 
-use crate::ENGINE_LIMIT;
+use crate::docker::ENGINE_LIMIT;
 
 type Control = ControlClient<Channel>;
 

@@ -11,6 +11,7 @@ use skep_proto::swarmkit::{
     Annotations, Config, ConfigSpec, Network, NetworkSpec, Secret, SecretSpec, Service,
     ServiceSpec, Task,
 };
+use skep_testkit::requirements::{missing_programs, skipped};
 
 use crate::support::{FakeDaemon, World, transcript, worker};
 
@@ -171,13 +172,7 @@ fn bash_quotes_special_characters_in_names() {
 
 /// The command for a shell; `None` if it is not installed and not required.
 fn installed(shell: &str) -> Option<Command> {
-    if Command::new(shell).arg("--version").output().is_ok() {
-        return Some(Command::new(shell));
-    }
-    let skipped = format!("skipped: {shell} is not installed");
-    assert!(std::env::var_os("SKEP_TEST_REQUIRE_ALL").is_none(), "{skipped}");
-    println!("{skipped}");
-    None
+    (!skipped(missing_programs("tests of completion", &[shell]))).then(|| Command::new(shell))
 }
 
 #[test]

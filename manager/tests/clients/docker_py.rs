@@ -4,7 +4,7 @@ use std::process::Command;
 
 use tokio::task::block_in_place;
 
-use crate::{
+use crate::clients::{
     install::{python_packages, python_source},
     machine::Machine,
 };

@@ -5,7 +5,7 @@ use std::process::Command;
 use skep_testkit::command::run;
 use tokio::task::block_in_place;
 
-use crate::{install::node_package, machine::Machine};
+use crate::clients::{install::node_package, machine::Machine};
 
 const PACKAGE: &str = "dockerode@4.0.9";
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/dockerode.js");

@@ -2,7 +2,7 @@
 
 use tokio::task::block_in_place;
 
-use crate::machine::Machine;
+use crate::clients::machine::Machine;
 
 const NODES: &[&str] =
     &["node", "ls", "--format", "{{.Status}} {{.Availability}} {{.ManagerStatus}}"];

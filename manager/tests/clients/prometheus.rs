@@ -10,7 +10,7 @@ use serde_json::Value;
 use skep_testkit::{command::run, wait};
 use tokio::task::block_in_place;
 
-use crate::machine::{ENGINE_LIMIT, Machine};
+use crate::clients::machine::{ENGINE_LIMIT, Machine};
 
 /// Keeps targets apart that have the same address.
 const RELABEL: &str =

@@ -3,7 +3,7 @@
 use skep_testkit::packages;
 use tokio::task::block_in_place;
 
-use crate::{install, machine::Machine};
+use crate::clients::{install, machine::Machine};
 
 /// What the service answers.
 const PAGE: &str = "answered by a task";

@@ -16,7 +16,7 @@ use skep_testkit::{
     wait,
 };
 
-use crate::support::cluster;
+use crate::cluster::support::cluster;
 
 const MANAGERS: usize = 3;
 const WORKERS: usize = 4;

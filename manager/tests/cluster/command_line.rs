@@ -6,7 +6,7 @@ use skep_proto::{
 };
 use skep_testkit::skepd_process::{Skepd, SkepdOptions};
 
-use crate::support::{cluster_object, create_surely, skepd, start};
+use crate::cluster::support::{cluster_object, create_surely, skepd, start};
 
 /// The port of managers that are named without one.
 const DEFAULT_PORT: u16 = 2377;

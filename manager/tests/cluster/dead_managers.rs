@@ -7,7 +7,7 @@ use skep_proto::{
     skep::GetRaftStatusRequest,
 };
 
-use crate::support::{cluster, create_surely, update_cluster};
+use crate::cluster::support::{cluster, create_surely, update_cluster};
 
 /// The shortest time that is allowed, and as much again for slow machines.
 const DEMOTION_LIMIT: Duration = Duration::from_secs(60);

@@ -12,7 +12,7 @@ use skep_ca::Clock;
 use skep_proto::skep::{GetRaftStatusRequest, TransferLeadershipRequest};
 use skep_testkit::skepd_process::{SETTLE_LIMIT, SkepdCluster};
 
-use crate::{
+use crate::cluster::{
     in_process::Member,
     support::{cluster, create, create_surely, names},
 };

@@ -6,7 +6,7 @@ use skep_proto::{
 };
 use skep_testkit::skepd_process::Skepd;
 
-use crate::support::{cluster, create, create_surely, names, start};
+use crate::cluster::support::{cluster, create, create_surely, names, start};
 
 async fn raft_status(manager: &Skepd) -> GetRaftStatusResponse {
     manager.raft_client().get_raft_status(GetRaftStatusRequest {}).await.unwrap().into_inner()
@@ -57,7 +57,7 @@ async fn a_node_joins_as_a_worker_and_is_promoted() {
     assert_eq!(joined.role, "swarm-worker");
     first.wait_until_ready(2, 1).await.unwrap();
 
-    crate::support::update_node(first, &joined.node_id, |spec| {
+    crate::cluster::support::update_node(first, &joined.node_id, |spec| {
         spec.set_desired_role(NodeRole::Manager);
     })
     .await

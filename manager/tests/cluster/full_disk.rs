@@ -10,7 +10,7 @@ use skep_testkit::{
     writers::create_config,
 };
 
-use crate::support::{create, create_surely, skepd, start};
+use crate::cluster::support::{create, create_surely, skepd, start};
 
 /// Too small for an empty log.
 const NO_LOG_BYTES: u64 = 50_000;

@@ -10,7 +10,7 @@ use skep_testkit::skepd_process::Skepd;
 use tokio::net::TcpListener;
 use tonic::{Code, Status};
 
-use crate::support::{cluster, start, update_cluster};
+use crate::cluster::support::{cluster, start, update_cluster};
 
 /// Joins, expecting a refusal, and returns the error. Neither side may keep anything of the join.
 async fn refused(joiner: &Skepd, member: &Skepd, settings: JoinRequest) -> Status {

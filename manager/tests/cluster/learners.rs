@@ -8,7 +8,7 @@ use skep_proto::{
 };
 use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd, SkepdCluster, SkepdOptions};
 
-use crate::support::{cluster, create, create_surely, skepd, start, update_node};
+use crate::cluster::support::{cluster, create, create_surely, skepd, start, update_node};
 
 /// Delay of what others send to the joiner, and of its answers. It takes seconds to connect, so it stays a learner meanwhile.
 const DELAY: Duration = Duration::from_millis(300);

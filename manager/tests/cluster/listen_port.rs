@@ -8,7 +8,7 @@ use skep_testkit::{
     skepd_process::{SETTLE_LIMIT, Skepd, SkepdOptions},
 };
 
-use crate::support::{create_surely, skepd, update_node};
+use crate::cluster::support::{create_surely, skepd, update_node};
 
 async fn start_on(host: &NetworkHost, name: &str) -> Skepd {
     let mut options = SkepdOptions::new(skepd(), name).on(host.clone());

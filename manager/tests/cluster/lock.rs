@@ -9,7 +9,7 @@ use skep_proto::{
 use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd};
 use tonic::Code;
 
-use crate::support::{create_surely, start, update_cluster};
+use crate::cluster::support::{create_surely, start, update_cluster};
 
 async fn unlock(manager: &Skepd, key: &str) -> Result<(), tonic::Status> {
     let request = UnlockRequest { unlock_key: key.to_owned() };

@@ -7,7 +7,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::support::start;
+use crate::cluster::support::start;
 
 /// Free on the manager's address, which nobody else uses.
 const METRICS_PORT: u16 = 9323;

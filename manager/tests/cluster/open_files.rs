@@ -4,7 +4,7 @@ use skep_proto::skep::{GetStatusRequest, daemon_client::DaemonClient};
 use skep_testkit::skepd_process::{PROCESS_LIMIT, Skepd, SkepdOptions};
 use tokio::{net::TcpStream, time::timeout};
 
-use crate::support::{create_surely, skepd};
+use crate::cluster::support::{create_surely, skepd};
 
 /// Enough for a single manager.
 const OPEN_FILES_MAX: u64 = 160;

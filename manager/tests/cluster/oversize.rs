@@ -3,7 +3,7 @@
 use skep_proto::swarmkit::{Annotations, ConfigSpec, CreateConfigRequest};
 use tonic::Code;
 
-use crate::support::{cluster, create_surely, names};
+use crate::cluster::support::{cluster, create_surely, names};
 
 /// Maximum size of a request, for every kind of manager.
 const MESSAGE_BYTES_MAX: usize = 4 << 20;

@@ -10,7 +10,7 @@ use skep_proto::{
 use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd};
 use tonic::Code;
 
-use crate::support::{cluster, create_surely, names, raft_id, start, update_node};
+use crate::cluster::support::{cluster, create_surely, names, raft_id, start, update_node};
 
 async fn node_id(manager: &Skepd) -> String {
     manager.status().await.unwrap().node_id

@@ -5,7 +5,7 @@ use std::time::Duration;
 use skep_ca::Clock;
 use skep_testkit::{skepd_process::SETTLE_LIMIT, wait::until};
 
-use crate::in_process::Member;
+use crate::cluster::in_process::Member;
 
 /// The shortest certificate lifetime that a cluster accepts.
 const EXPIRY: Duration = Duration::from_secs(3600);

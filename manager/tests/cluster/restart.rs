@@ -8,7 +8,7 @@ use skep_proto::{
 };
 use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd, SkepdCluster};
 
-use crate::support::{cluster, create, create_surely, names, raft_id, start};
+use crate::cluster::support::{cluster, create, create_surely, names, raft_id, start};
 
 /// Entries that a manager misses; `SKEP_TEST_AWAY_ENTRIES=100000` for the long run.
 fn away_entries() -> usize {

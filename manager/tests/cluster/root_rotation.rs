@@ -4,7 +4,7 @@ use std::{cell::Cell, time::Duration};
 
 use skep_proto::swarmkit::NodeRole;
 
-use crate::support::{cluster, cluster_object, create, names, start, update_cluster};
+use crate::cluster::support::{cluster, cluster_object, create, names, start, update_cluster};
 
 /// Rounds are three seconds apart, and each node has to renew and report.
 const ROTATION_LIMIT: Duration = Duration::from_secs(90);

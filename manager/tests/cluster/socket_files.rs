@@ -22,7 +22,7 @@ use skep_testkit::{
 };
 use tempfile::TempDir;
 
-use crate::support::{skepd, start};
+use crate::cluster::support::{skepd, start};
 
 /// Passes standard input as an activated socket.
 const ACTIVATE: &str = r#"export LISTEN_FDS=1 LISTEN_PID=$$; exec "$0" "$@" 3<&0 </dev/null"#;

@@ -3,7 +3,7 @@
 use skep_testkit::skepd_process::Skepd;
 use tokio::task::block_in_place;
 
-use crate::{
+use crate::docker::{
     services::{
         command::{skep, text},
         spec::IMAGE,

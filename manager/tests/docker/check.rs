@@ -10,7 +10,7 @@ use skep_testkit::{
 };
 use tokio::task::block_in_place;
 
-use crate::{
+use crate::docker::{
     services::{command, spec::IMAGE},
     support::{ENGINE_LIMIT, docker, stock_swarm, swarm_info},
 };

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use skep_proto::swarmkit::node_status::State;
 use skep_testkit::docker_hosts::DockerHost;
 
-use crate::{
+use crate::docker::{
     services::{
         command::{skep, text},
         scene::Scene,

@@ -5,7 +5,7 @@ use std::fs;
 use skep_ca::{CertificateFolder, JoinToken, token::RootDigest};
 use skep_proto::swarmkit::{RemoveNodeRequest, node_spec, node_status};
 
-use crate::support::{
+use crate::docker::support::{
     ENGINE_LIMIT, MANAGERS, cluster_object, docker, keys, node_of, state, swarm, swarm_info,
 };
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use skep_proto::swarmkit::RemoveNodeRequest;
 use tonic::Code;
 
-use crate::support::{MANAGERS, heartbeat, identity_of, node_of, swarm, wait_for_log};
+use crate::docker::support::{MANAGERS, heartbeat, identity_of, node_of, swarm, wait_for_log};
 
 /// Timeout for the engine to notice: its session ends with the removal, not with its next heartbeat.
 const NOTICE_LIMIT: Duration = Duration::from_secs(4);

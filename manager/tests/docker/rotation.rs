@@ -13,7 +13,7 @@ use skep_proto::swarmkit::{
 use skep_testkit::skepd_process::Skepd;
 use tonic::Request;
 
-use crate::support::{
+use crate::docker::support::{
     ENGINE_LIMIT, cluster_object, join, keys, node_of, state, swarm, wait_until_ready,
 };
 

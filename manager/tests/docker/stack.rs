@@ -1,6 +1,6 @@
 //! `skep stack` with real containers: services start when those before them are ready.
 
-use crate::services::{
+use crate::docker::services::{
     command::{skep, text},
     scene::Scene,
     spec::IMAGE,

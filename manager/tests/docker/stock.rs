@@ -13,7 +13,7 @@ use skep_testkit::{
 };
 use tonic::{Status, transport::Channel};
 
-use crate::support::{ENGINE_LIMIT, PLAIN, Swarm, docker, swarm_info, swarm_of};
+use crate::docker::support::{ENGINE_LIMIT, PLAIN, Swarm, docker, swarm_info, swarm_of};
 
 /// The port of managers in their own namespaces.
 const SWARM_PORT: u16 = 2377;

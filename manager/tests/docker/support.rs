@@ -46,9 +46,8 @@ enum Load {
     Works = 2,
 }
 
-/// A test that works has only waiting ones beside it. On two cores, two that work would take as long as one after the
-/// other, and miss their time limits.
-static ROOM: Semaphore = Semaphore::const_new(3);
+/// Keeps two cores busy. With more tests at once, each would only take longer and miss its timeouts.
+static ROOM: Semaphore = Semaphore::const_new(7);
 
 impl Load {
     /// Waits until there is room for the test.

@@ -139,6 +139,8 @@ impl DockerHost {
         let mut command = self.command("dockerd");
         command.args(["--debug", "--cgroup-parent", &format!("/{}", self.cgroup)]);
         command.args(&self.arguments);
+        // Go's garbage collector would take a third of the engine's CPU time.
+        command.env("GOGC", "800");
         let mut processes = self.processes();
         if processes.engine.is_none() {
             processes.engine = Some(HostProcess::spawn(&mut command, &self.log_path())?);

@@ -12,7 +12,7 @@ use skep_testkit::{
 };
 use tokio::task::block_in_place;
 
-use crate::skepd::{SKEP, programs, text};
+use crate::daemon::skepd::{SKEP, programs, text};
 
 /// A database, its migration and a web service, all of version `V`. `START` is how long a task takes to start.
 const FILE: &str = "

@@ -11,7 +11,7 @@ use skep_testkit::{
     wait,
 };
 
-use crate::skepd::{Daemon, text};
+use crate::daemon::skepd::{Daemon, text};
 
 /// Three services that start at once and are watched for a moment. `IMAGE` is the image of the first two.
 const THREE: &str = "

@@ -14,7 +14,7 @@ use skep_testkit::{
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::client::{ask, socket};
-use crate::support::cluster;
+use crate::cluster::support::cluster;
 
 /// Services of the stack. Each takes several requests, so that the leader dies between them.
 const STACK_SERVICES: usize = 12;

@@ -16,7 +16,7 @@ use skep_testkit::skepd_process::{PROCESS_LIMIT, SETTLE_LIMIT, Skepd};
 use tokio::time::timeout;
 
 use self::client::{ask, open};
-use crate::support::{cluster, create_surely, start};
+use crate::cluster::support::{cluster, create_surely, start};
 
 /// More than any object may have.
 const TOO_MUCH: usize = 8 << 20;
@@ -167,9 +167,15 @@ async fn a_client_that_replaces_the_labels_of_the_swarm_keeps_its_settings() {
         let swarm = async || {
             serde_json::from_str::<Value>(&ask(&manager, "GET", "/swarm", "").await.1).unwrap()
         };
-        let path = format!("/swarm/update?version={}", swarm().await["Version"]["Index"]);
-        let body = json!({ "Name": "default", "Labels": labels }).to_string();
-        assert_eq!(ask(&manager, "POST", &path, body).await.0, 200);
+        // A new leader changes the cluster too, and the update is then out of sequence.
+        let updated = manager.wait_for("the update", SETTLE_LIMIT, async |manager| {
+            let path = format!("/swarm/update?version={}", swarm().await["Version"]["Index"]);
+            let body = json!({ "Name": "default", "Labels": labels }).to_string();
+            let (status, text) = ask(manager, "POST", &path, body).await;
+            assert!(status == 200 || text.contains("out of sequence"), "{text}");
+            if status == 200 { Ok(()) } else { Err(text) }
+        });
+        updated.await.unwrap();
         swarm().await["Spec"]["Labels"].take()
     };
     let mut expected = json!({ "skep.raft.timing": "fast" });

@@ -19,7 +19,7 @@ use skep_testkit::{
 use tempfile::TempDir;
 
 use super::client::socket;
-use crate::support::skepd;
+use crate::cluster::support::skepd;
 
 /// A CA with its certificate, and a certificate for a server or a client with its key, as files.
 pub struct Certificates(TempDir);

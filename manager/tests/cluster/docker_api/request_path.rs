@@ -40,7 +40,7 @@ use tonic::{Code, Status, body::Body, transport::Endpoint};
 use tower::{ServiceExt as _, layer::layer_fn, service_fn};
 
 use super::{client::ask, ports::Certificates};
-use crate::{in_process::Member, support::skepd};
+use crate::cluster::{in_process::Member, support::skepd};
 
 const REFUSAL: &str = "refused by the layer";
 

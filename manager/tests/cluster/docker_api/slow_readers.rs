@@ -10,7 +10,7 @@ use super::{
     client::{ask, open},
     read_until,
 };
-use crate::support::{create, start};
+use crate::cluster::support::{create, start};
 
 /// Clients of each stream.
 const CLIENTS: usize = 4;

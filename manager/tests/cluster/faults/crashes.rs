@@ -4,7 +4,7 @@ use rand::Rng as _;
 use skep_testkit::writers::Writers;
 
 use super::agreement::full_agreement;
-use crate::support::cluster;
+use crate::cluster::support::cluster;
 
 const CRASHES: usize = 12;
 /// Maximum writes between two crashes.

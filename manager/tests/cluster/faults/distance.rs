@@ -10,7 +10,7 @@ use skep_testkit::{
 };
 
 use super::agreement::full_agreement;
-use crate::support::skepd;
+use crate::cluster::support::skepd;
 
 /// Minimum delay in each direction, varying, as between continents.
 const DELAY_MIN: Duration = Duration::from_millis(20);

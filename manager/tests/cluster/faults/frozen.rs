@@ -11,7 +11,7 @@ use super::{
     agreement::{agreement, full_agreement},
     fresh_reads::answer_holds,
 };
-use crate::support::{cluster, create, create_surely, names};
+use crate::cluster::support::{cluster, create, create_surely, names};
 
 /// Another manager leads in each round.
 const ROUNDS: usize = 2;

@@ -3,7 +3,7 @@
 use skep_testkit::writers::Writers;
 
 use super::agreement::full_agreement;
-use crate::support::cluster;
+use crate::cluster::support::cluster;
 
 /// Another manager leads in each round.
 const ROUNDS: usize = 2;

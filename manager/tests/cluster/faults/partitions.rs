@@ -12,7 +12,7 @@ use super::{
     fresh_reads::answer_holds,
     split_network::SplitNetwork,
 };
-use crate::support::{create, create_surely, names};
+use crate::cluster::support::{create, create_surely, names};
 
 /// Number of acknowledged writes that shows that the cluster works.
 const PROGRESS: usize = 20;

@@ -7,7 +7,7 @@ use skep_testkit::{
 };
 
 use super::agreement::{agreement, full_agreement};
-use crate::support::{cluster, update_cluster};
+use crate::cluster::support::{cluster, update_cluster};
 
 /// Number of acknowledged writes that shows that the cluster works.
 const PROGRESS: usize = 20;

@@ -11,7 +11,7 @@ use skep_testkit::{skepd_process::SETTLE_LIMIT, wait};
 use tokio::time::timeout;
 use tonic::{Code, transport::Channel};
 
-use crate::{refusals::scene::Scene, support::start};
+use crate::cluster::{refusals::scene::Scene, support::start};
 
 /// Size of each config.
 const CONFIG_BYTES: usize = 900_000;

@@ -7,7 +7,7 @@ use skep_testkit::{
 };
 
 use super::agreement::{Leadership, full_agreement, raft_status};
-use crate::support::skepd;
+use crate::cluster::support::skepd;
 
 const MANAGERS: usize = 3;
 

@@ -25,7 +25,7 @@ use skep_testkit::{
 };
 
 use super::{doctor::wait_for_finding, unlock, wait_for_state};
-use crate::support::{cluster, create_surely, names, skep, skep_succeeds, skepd, start};
+use crate::cluster::support::{cluster, create_surely, names, skep, skep_succeeds, skepd, start};
 
 const WORKERS: usize = 5;
 const TASKS: usize = 40;

@@ -15,7 +15,7 @@ use skep_proto::swarmkit::{
 };
 use skep_testkit::{skepd_process::SETTLE_LIMIT, wait::until};
 
-use crate::{
+use crate::cluster::{
     in_process::Member,
     support::{cluster_object, start},
 };

@@ -17,7 +17,7 @@ use skep_testkit::{
 };
 
 use super::{mounts::Mount, start_through, unlock, wait_for_state};
-use crate::support::{create_surely, names, skepd, update_cluster};
+use crate::cluster::support::{create_surely, names, skepd, update_cluster};
 
 /// Size of a config. The data is random, so that compression has no effect.
 const CONFIG_BYTES: usize = 10_000;

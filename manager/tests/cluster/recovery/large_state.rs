@@ -10,7 +10,7 @@ use skep_testkit::{
     writers::create_config,
 };
 
-use crate::support::start;
+use crate::cluster::support::start;
 
 /// Size of a config. The data is random, so that compression has no effect.
 const CONFIG_BYTES: usize = 900_000;

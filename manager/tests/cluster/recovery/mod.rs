@@ -23,7 +23,7 @@ use skep_proto::{
 };
 use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd, SkepdOptions};
 
-use crate::support::skepd;
+use crate::cluster::support::skepd;
 
 fn is_root() -> bool {
     std::fs::metadata("/proc/self").unwrap().uid() == 0

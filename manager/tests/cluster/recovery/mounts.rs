@@ -6,6 +6,8 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
+use skep_testkit::requirements::{missing, skipped};
+
 /// Runs the mount commands in `$1` for the folder `$2`, reports success, and keeps the namespace alive.
 const HOLD: &str = r#"set -e; eval "$1"; echo mounted; exec cat"#;
 
@@ -17,10 +19,7 @@ pub struct Mount {
 impl Mount {
     /// Runs these commands, with the folder in `$2`. `None` if the test is skipped, because only root may mount.
     pub fn new(commands: &str, folder: &Path) -> Option<Mount> {
-        if !super::is_root() {
-            let skipped = "skipped: mounting needs root";
-            assert!(std::env::var_os("SKEP_TEST_REQUIRE_ALL").is_none(), "{skipped}");
-            println!("{skipped}");
+        if skipped(missing("tests that mount", &["unshare", "mount"])) {
             return None;
         }
         let mut holder = Command::new("unshare")

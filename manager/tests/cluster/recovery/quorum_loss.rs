@@ -6,7 +6,7 @@ use skep_proto::skep::{DaemonState, InitRequest};
 use skep_testkit::{skepd_process::Skepd, writers::Writers};
 
 use super::{unlock, wait_for_group, wait_for_state};
-use crate::support::{cluster, create_surely, names, raft_id, skep, start};
+use crate::cluster::support::{cluster, create_surely, names, raft_id, skep, start};
 
 /// A removed manager waits half a minute for a worker certificate before it joins again.
 const BACK_LIMIT: Duration = Duration::from_secs(120);

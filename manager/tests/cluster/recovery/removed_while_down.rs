@@ -4,7 +4,9 @@ use skep_proto::{skep::DaemonState, swarmkit::NodeRole};
 use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd, SkepdCluster};
 
 use super::{remove_node, wait_for_group, wait_for_state};
-use crate::support::{cluster, cluster_object, create_surely, start, update_cluster, update_node};
+use crate::cluster::support::{
+    cluster, cluster_object, create_surely, start, update_cluster, update_node,
+};
 
 /// A swarm with a manager and a worker that are down.
 struct Scene {

@@ -6,7 +6,7 @@ use skep_proto::{skep::GetRaftStatusResponse, swarmkit::NodeRole};
 use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd};
 
 use super::wait_for_group;
-use crate::support::{cluster, create_surely, names, update_node};
+use crate::cluster::support::{cluster, create_surely, names, update_node};
 
 /// Number of role changes; `SKEP_TEST_ROLE_CHANGES=100` for the long run.
 fn role_changes() -> usize {

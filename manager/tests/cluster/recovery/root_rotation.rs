@@ -3,7 +3,9 @@
 use skep_proto::swarmkit::NodeTlsInfo;
 use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd};
 
-use crate::support::{cluster, cluster_object, create_surely, names, start, update_cluster};
+use crate::cluster::support::{
+    cluster, cluster_object, create_surely, names, start, update_cluster,
+};
 
 async fn rotate(manager: &Skepd) {
     update_cluster(manager, |request| {

@@ -8,7 +8,7 @@ use skep_testkit::{
 };
 
 use super::start_through;
-use crate::support::{create_surely, names, skepd};
+use crate::cluster::support::{create_surely, names, skepd};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_manager_works_although_nobody_reads_its_log() {

@@ -14,7 +14,7 @@ use skep_proto::{
 use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd};
 
 use super::{is_root, mounts::Mount, remove_node, start_through, wait_for_group, wait_for_state};
-use crate::support::{cluster, create_surely, names, start, update_node};
+use crate::cluster::support::{cluster, create_surely, names, start, update_node};
 
 /// Root without capabilities needs file permissions like any other user.
 const WITHOUT_RIGHTS: &str = "setpriv --inh-caps=-all --bounding-set=-all";

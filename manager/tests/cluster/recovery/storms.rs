@@ -13,7 +13,7 @@ use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd};
 use tonic::Code;
 
 use super::{remove_node, wait_for_group};
-use crate::support::{cluster, create_surely, start};
+use crate::cluster::support::{cluster, create_surely, start};
 
 /// Workers that reconnect at the same time; `SKEP_TEST_WORKERS=1000` for the long run.
 fn workers() -> usize {

@@ -7,7 +7,7 @@ use skep_proto::{
 use skep_testkit::skepd_process::SETTLE_LIMIT;
 
 use super::{unlock, wait_for_state};
-use crate::support::{create_surely, names, start, update_cluster};
+use crate::cluster::support::{create_surely, names, start, update_cluster};
 
 /// "A manager is locked", after a rotation.
 #[tokio::test]

@@ -11,7 +11,7 @@ use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd};
 use tonic::Code;
 
 use super::scene::refusal;
-use crate::support::{cluster, update_node};
+use crate::cluster::support::{cluster, update_node};
 
 const MANAGERS: usize = 3;
 

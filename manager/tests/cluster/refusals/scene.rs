@@ -25,7 +25,7 @@ use skep_testkit::{
 use tokio::task::JoinHandle;
 use tonic::{Code, Response, Status, Streaming, transport::Channel};
 
-use crate::support::cluster;
+use crate::cluster::support::cluster;
 
 /// The leader, and a follower that forwards calls.
 const MANAGERS: usize = 2;

@@ -8,7 +8,7 @@ use skep_testkit::{
 };
 
 use super::released::releases;
-use crate::support::{create, skepd, start};
+use crate::cluster::support::{create, skepd, start};
 
 /// How many managers a leader has admitted as learners.
 fn learners(leader: &Skepd) -> usize {

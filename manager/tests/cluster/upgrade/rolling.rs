@@ -9,7 +9,7 @@ use skep_testkit::{
 };
 
 use super::released::{Release, releases};
-use crate::support::skepd;
+use crate::cluster::support::skepd;
 
 /// Number of acknowledged writes between two steps.
 const WRITES_BETWEEN: usize = 50;

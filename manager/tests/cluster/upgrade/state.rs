@@ -7,7 +7,7 @@ use skep_testkit::{
 };
 
 use super::released::{Release, json_values, releases};
-use crate::support::{create_surely, start};
+use crate::cluster::support::{create_surely, start};
 
 /// The recorded commands, and the fields that may differ: relative times, node states, which a new leader has to learn, and
 /// the size of the manager's machine.

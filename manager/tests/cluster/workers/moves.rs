@@ -18,7 +18,7 @@ use skep_testkit::{
     wait,
 };
 
-use crate::support::{cluster, update_node};
+use crate::cluster::support::{cluster, update_node};
 
 const WORKERS: usize = 5;
 const SERVICES: usize = 40;

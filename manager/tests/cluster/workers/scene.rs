@@ -22,7 +22,7 @@ use skep_testkit::{
 };
 use tonic::{Status, transport::Channel};
 
-use crate::support::{cluster, update_node};
+use crate::cluster::support::{cluster, update_node};
 
 const MANAGERS: usize = 3;
 /// Timeout of an operation, including an election, the return of all workers and a busy machine.

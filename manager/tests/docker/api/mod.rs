@@ -19,7 +19,7 @@ use skep_testkit::{
 };
 use tokio::task::block_in_place;
 
-use crate::{services::spec::IMAGE, support::engines};
+use crate::docker::{services::spec::IMAGE, support::engines};
 
 const COMMANDS: &str = include_str!("commands.txt");
 const PAIRED_COMMANDS: &str = include_str!("paired.txt");

@@ -10,7 +10,7 @@ use std::{
 
 use serde_json::Value;
 
-use crate::api::{ERROR, blank::blank};
+use crate::docker::api::{ERROR, blank::blank};
 
 /// The version that the stock engine has, for paths without one.
 const VERSION: &str = "/v1.41";

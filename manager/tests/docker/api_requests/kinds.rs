@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, collections::BTreeSet};
 
-use crate::api::script::{self, Command};
+use crate::docker::api::script::{self, Command};
 
 const DIFFERENCES: &str = include_str!("differences.txt");
 

@@ -12,7 +12,7 @@ use skep_testkit::{
 use tokio::task::block_in_place;
 
 use self::{exchange::Side, kinds::Kinds};
-use crate::{
+use crate::docker::{
     api::{
         only_in_one,
         script::{self, Command},

@@ -17,7 +17,7 @@ use skep_testkit::{
 };
 use tokio::task::block_in_place;
 
-use crate::{
+use crate::docker::{
     services::command::program,
     support::{ENGINE_LIMIT, Engines, engines},
 };

@@ -6,7 +6,7 @@ use skep_testkit::{command::CommandError, packages};
 use tokio::task::block_in_place;
 
 use super::machine::{Machine, eventually};
-use crate::support::http_get;
+use crate::docker::support::http_get;
 
 /// Deploys the stack. It is the same with stock managers and Skep's.
 pub const DEPLOY: &[&str] =

@@ -21,7 +21,7 @@ use skep_testkit::{
 };
 
 use super::members::leader;
-use crate::{
+use crate::docker::{
     stock::{control, join_engine, join_token, manager_addr, wait_for_role},
     support::{ENGINE_LIMIT, PLAIN, docker, identity_of, keys, node_of, swarm_of},
 };

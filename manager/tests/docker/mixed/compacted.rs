@@ -8,7 +8,7 @@ use skep_testkit::{
 };
 
 use super::members::{leader, managers};
-use crate::{
+use crate::docker::{
     stock::{
         change_role, compact_log, control, join_as_manager, join_engine, keep_short_log,
         manager_addr, stock_swarm, wait_for_role,

@@ -6,7 +6,7 @@ use skep_testkit::{skepd_process::Skepd, wait};
 use tokio::task::block_in_place;
 
 use super::members::{ELECTION_LIMIT, leader, managers};
-use crate::{
+use crate::docker::{
     services::command::{skep, text},
     stock::{
         change_role, compact_log, control, join_as_manager, join_engine, stock_swarm, wait_for_role,

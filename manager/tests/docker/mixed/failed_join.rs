@@ -9,7 +9,7 @@ use skep_testkit::{
 };
 
 use super::members::managers;
-use crate::stock::{compact_log, control, join_token, manager_addr, stock_swarm};
+use crate::docker::stock::{compact_log, control, join_token, manager_addr, stock_swarm};
 
 /// Maximum file size of the new manager: enough for its log, but not for the snapshot.
 const FILE_BYTES_MAX: u64 = 800_000;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use skep_testkit::{replica, skepd_process::Skepd, writers::Writers};
 
 use super::members::{Member, leader};
-use crate::{
+use crate::docker::{
     stock::{join_as_manager, keep_short_log, stock_swarm},
     support::identity_of,
 };

@@ -7,7 +7,7 @@ use skep_testkit::{docker_hosts::DockerHost, skepd_process::Skepd, wait};
 use tokio::task::block_in_place;
 use tonic::{Request, transport::Channel};
 
-use crate::{
+use crate::docker::{
     stock::{control, manager_addr},
     support::docker,
 };

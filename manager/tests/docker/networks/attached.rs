@@ -12,7 +12,7 @@ use super::{
     spec::overlay,
     web,
 };
-use crate::{
+use crate::docker::{
     services::{
         scene::{Scene, state},
         spec::IMAGE,

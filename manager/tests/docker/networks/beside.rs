@@ -3,7 +3,7 @@
 use skep_proto::{skep::GossipPort, swarmkit::node_status::State};
 
 use super::{overlay, web_with};
-use crate::services::{scene::Scene, spec::global};
+use crate::docker::services::{scene::Scene, spec::global};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_engine_beside_a_manager_keeps_its_networks_when_it_restarts() {

@@ -1,7 +1,7 @@
 //! A network with IPv4 and IPv6 addresses.
 
 use super::{operations::addresses_on, spec::overlay, web};
-use crate::services::scene::{Scene, describe};
+use crate::docker::services::scene::{Scene, describe};
 
 const SUBNET: &str = "10.99.10.0/24";
 const SUBNET_V6: &str = "fd99:10::/64";

@@ -3,7 +3,7 @@
 use skep_proto::swarmkit::TaskState;
 
 use super::{spec::overlay, web};
-use crate::services::scene::{Scene, describe, running, state};
+use crate::docker::services::scene::{Scene, describe, running, state};
 
 /// Six addresses: the gateway, one for the engine, and four for tasks.
 const SUBNET: &str = "10.99.9.0/29";

@@ -17,7 +17,7 @@ mod spec;
 use operations::WEB_PORT;
 use spec::overlay;
 
-use crate::services::{
+use crate::docker::services::{
     scene::Scene,
     spec::{Spec, replicated},
 };

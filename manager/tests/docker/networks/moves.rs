@@ -6,7 +6,7 @@ use super::{
     places::{Place, addresses, all_at_once},
     web,
 };
-use crate::services::scene::Scene;
+use crate::docker::services::scene::Scene;
 
 /// Services on the old network lose it, those on the new network find it, and the two networks stay separate.
 pub async fn a_service_moves_to_another_network(
@@ -37,7 +37,7 @@ pub async fn a_service_moves_to_another_network(
     scene
         .wait("the tasks to be on the other network", async |scene| {
             let tasks = scene.tasks(&mover).await?;
-            let wanted = crate::services::scene::running(&tasks);
+            let wanted = crate::docker::services::scene::running(&tasks);
             let networks: Vec<Vec<&str>> = wanted
                 .map(|task| {
                     let networks = task.networks.iter().filter_map(|a| a.network.as_ref());

@@ -9,7 +9,7 @@ use skep_proto::{
 };
 
 use super::spec::Network;
-use crate::services::scene::Scene;
+use crate::docker::services::scene::Scene;
 
 /// Port of the test web servers.
 pub const WEB_PORT: u16 = 80;

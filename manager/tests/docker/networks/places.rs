@@ -6,7 +6,7 @@ use skep_testkit::docker_hosts::DockerHost;
 use tokio::task::block_in_place;
 
 use super::operations::{WEB_PORT, addresses_on};
-use crate::services::scene::{Scene, running};
+use crate::docker::services::scene::{Scene, running};
 
 /// The label with the task ID on a container.
 const TASK_LABEL: &str = "com.docker.swarm.task.id";

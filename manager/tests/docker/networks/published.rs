@@ -6,7 +6,7 @@ use skep_testkit::{command, docker_hosts::DockerHost};
 use tokio::task::block_in_place;
 
 use super::{web, web_with};
-use crate::{
+use crate::docker::{
     services::{scene::Scene, spec::global},
     support::http_get,
 };

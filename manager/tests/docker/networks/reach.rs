@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{operations::without_length, places::addresses, web};
-use crate::services::scene::Scene;
+use crate::docker::services::scene::Scene;
 
 /// All containers of the service reach each other by address, and names resolve correctly.
 pub async fn containers_reach_each_other_by_address_and_name(

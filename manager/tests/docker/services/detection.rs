@@ -13,7 +13,7 @@ const ROUNDS: usize = 5;
 const KNOWN_AFTER: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "a measurement: `cargo test -p skepd --test docker detection -- --ignored --nocapture`"]
+#[ignore = "a measurement: `cargo test --workspace --test processes services::detection -- --ignored --nocapture`"]
 async fn a_lost_engine_is_soon_down() {
     let Some(scene) = Scene::new(3).await else { return };
     let engine = scene.engine(0);

@@ -8,7 +8,7 @@ use super::{
     scene::Scene,
     spec::{global, global_job},
 };
-use crate::support::PLAIN;
+use crate::docker::support::PLAIN;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_global_service_runs_on_every_node() {

@@ -9,7 +9,7 @@ use super::{
     scene::Scene,
     spec::{global_job, replicated_job},
 };
-use crate::support::docker;
+use crate::docker::support::docker;
 
 /// The first two tasks fail.
 const FAILS_TWICE: &str = "busybox mkdir /done/one || busybox mkdir /done/two || \

@@ -14,7 +14,7 @@ use super::{
     scene::Scene,
     spec::{global, replicated},
 };
-use crate::support::{ENGINE_LIMIT, docker, node_of};
+use crate::docker::support::{ENGINE_LIMIT, docker, node_of};
 
 /// A short interval, so that a node is soon marked as down.
 const HEARTBEAT: Duration = Duration::from_secs(1);

@@ -9,7 +9,7 @@ use super::{
     scene::{Scene, describe, running, state},
     spec::{global, replicated, replicated_job},
 };
-use crate::support::{docker, node_of};
+use crate::docker::support::{docker, node_of};
 
 /// A short interval, so that a node is soon marked as down.
 const HEARTBEAT: Duration = Duration::from_secs(1);

@@ -14,7 +14,7 @@ use skep_testkit::docker_hosts::DockerHost;
 use tonic::Streaming;
 
 use super::scene::{SERVICE_LABEL, Scene, describe, state};
-use crate::support::{ENGINE_LIMIT, docker};
+use crate::docker::support::{ENGINE_LIMIT, docker};
 
 /// The changes of one service in the store, starting while nothing changes.
 pub struct Recording {

@@ -14,7 +14,7 @@ use super::{
     scene::{Scene, running, state},
     spec::replicated,
 };
-use crate::support::{docker, node_of};
+use crate::docker::support::{docker, node_of};
 
 const PASSWORD: &str = "correct horse";
 /// Longer than any timeout of the tests.

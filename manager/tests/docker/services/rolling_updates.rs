@@ -17,7 +17,7 @@ use super::{
     scene::Scene,
     spec::{Spec, replicated},
 };
-use crate::support::docker;
+use crate::docker::support::docker;
 
 const REPLICAS: usize = 4;
 

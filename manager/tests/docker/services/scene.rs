@@ -19,7 +19,9 @@ use skep_testkit::{docker_hosts::DockerHost, skepd_process::Skepd};
 use tokio::task::block_in_place;
 
 use super::spec::{IMAGE, Spec};
-use crate::support::{self, ENGINE_LIMIT, MANAGERS, PLAIN, Swarm, cluster_object, docker, node_of};
+use crate::docker::support::{
+    self, ENGINE_LIMIT, MANAGERS, PLAIN, Swarm, cluster_object, docker, node_of,
+};
 
 /// The label with the service ID on a container.
 pub const SERVICE_LABEL: &str = "com.docker.swarm.service.id";

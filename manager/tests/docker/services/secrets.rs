@@ -14,7 +14,7 @@ use super::{
     scene::Scene,
     spec::{Spec, replicated},
 };
-use crate::support::{docker, node_of};
+use crate::docker::support::{docker, node_of};
 
 const PASSWORD: &str = "correct-horse-battery-staple";
 const NEXT_PASSWORD: &str = "Tr0ub4dor-and-3";

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::task::block_in_place;
 
 use super::scene::{Scene, WAY_LIMIT};
-use crate::services::command::{Line, Running};
+use crate::docker::services::command::{Line, Running};
 
 /// More than three heartbeats of a stock group, but too short for a node to be marked as down.
 const SILENCE: Duration = Duration::from_secs(5);
@@ -23,11 +23,8 @@ enum Loss {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes minutes: `cargo test --workspace --test processes takeover::faults -- --ignored --nocapture`"]
 async fn a_takeover_survives_a_loss_at_any_step() {
-    if std::env::var_os("SKEP_TEST_TAKEOVER_FAULTS").is_none() {
-        println!("skipped: it takes minutes; set SKEP_TEST_TAKEOVER_FAULTS to run it");
-        return;
-    }
     let Some(mut scene) = Scene::new(3).await else { return };
     scene.join_others().await;
     let losses = [

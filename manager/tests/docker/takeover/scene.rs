@@ -23,7 +23,7 @@ use tokio::task::block_in_place;
 use tonic::transport::Channel;
 
 use super::workload::{self, containers};
-use crate::{
+use crate::docker::{
     services::{command::Running, spec::IMAGE},
     stock::{compact_log, control, join_as_manager, stock_swarm},
     support::{ENGINE_LIMIT, Swarm, docker, swarm_info},

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use skep_testkit::{docker_hosts::DockerHost, wait};
 
-use crate::{
+use crate::docker::{
     services::spec::IMAGE,
     support::{ENGINE_LIMIT, docker},
 };

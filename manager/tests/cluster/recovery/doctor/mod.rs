@@ -8,7 +8,7 @@ use serde_json::Value;
 use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd};
 
 use self::swarm::{Step, Swarm};
-use crate::support::skep;
+use crate::cluster::support::skep;
 
 /// Findings about the machine that runs the tests.
 const OF_THE_MACHINE: [&str; 3] = ["disk-slow", "disk-space", "memory"];

@@ -11,7 +11,7 @@ use skep_testkit::{
 use tempfile::TempDir;
 
 use super::super::{mounts::Mount, start_through, unlock, wait_for_group, wait_for_state};
-use crate::support::{create_surely, skep, skepd};
+use crate::cluster::support::{create_surely, skep, skepd};
 
 /// Managers are numbered from 0. The first one is asked, and leads at the start.
 #[derive(Debug)]

@@ -14,7 +14,7 @@ use skep_testkit::{
     skepd_process::Skepd,
 };
 
-use crate::support::{PLAIN, docker, swarm_of};
+use crate::docker::support::{PLAIN, docker, swarm_of};
 
 /// Intended differences.
 const ALLOWED: &[Allowed] = &[

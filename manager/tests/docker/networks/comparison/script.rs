@@ -6,7 +6,7 @@ use skep_proto::swarmkit::{
 use tokio::task::block_in_place;
 
 use super::side::{Side, plain_task};
-use crate::{
+use crate::docker::{
     networks::spec::{Network, overlay},
     services::spec::{IMAGE, Spec, replicated},
     support::docker,

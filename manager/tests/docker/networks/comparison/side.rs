@@ -21,7 +21,7 @@ use skep_testkit::{described::Described, docker_hosts::DockerHost, wait};
 use tokio::task::block_in_place;
 use tonic::{Status, transport::Channel};
 
-use crate::{
+use crate::docker::{
     networks::spec,
     services::{
         scene::{SERVICE_LABEL, describe, running, state},

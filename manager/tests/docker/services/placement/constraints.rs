@@ -1,7 +1,7 @@
 //! Placement constraints on every property of a node.
 
 use super::{rejected_by, said_by};
-use crate::{
+use crate::docker::{
     services::{scene::Scene, spec::replicated},
     support::node_of,
 };

@@ -1,7 +1,7 @@
 //! Host-mode ports: one task per node, reachable at the node's address.
 
 use super::said_by;
-use crate::{
+use crate::docker::{
     services::{
         scene::Scene,
         spec::{Spec, replicated},

@@ -1,7 +1,7 @@
 //! Reservations of CPU, memory and generic resources.
 
 use super::{rejected_by, said_by};
-use crate::{
+use crate::docker::{
     services::{
         scene::Scene,
         spec::{cpus, generic, memory, replicated},

@@ -1,7 +1,7 @@
 //! The distribution of tasks over equal nodes.
 
 use super::{rejected_by, said_by};
-use crate::services::{scene::Scene, spec::replicated};
+use crate::docker::services::{scene::Scene, spec::replicated};
 
 /// Two engines are in one zone, and the third is alone in the other.
 pub async fn tasks_spread_evenly_over_a_label(scene: &Scene) {

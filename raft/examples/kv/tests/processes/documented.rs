@@ -7,6 +7,7 @@ use std::{
 };
 
 use skep_testkit::examples::{examples, lines_match};
+use skep_testkit::requirements::{missing_programs, skipped};
 
 use crate::cluster::{KV, own_address};
 
@@ -67,9 +68,7 @@ impl Drop for Shell {
 
 #[test]
 fn the_examples_on_the_page_work() {
-    if Command::new("curl").arg("--version").output().is_err() {
-        assert!(std::env::var_os("SKEP_TEST_REQUIRE_ALL").is_none(), "curl is not installed");
-        println!("skipped: curl is not installed");
+    if skipped(missing_programs("the examples", &["curl"])) {
         return;
     }
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/kv.md");

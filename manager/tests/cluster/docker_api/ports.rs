@@ -13,7 +13,7 @@ use rcgen::{
 };
 use skep_testkit::{
     command::run,
-    requirements::{missing, skipped},
+    requirements::{missing, missing_programs, skipped},
     skepd_process::{PROCESS_LIMIT, Skepd, SkepdOptions},
 };
 use tempfile::TempDir;
@@ -121,6 +121,9 @@ async fn a_port_without_tls_is_for_this_machine_only() {
             SkepdOptions::new(skepd(), "manager-1").argument("--docker-api").argument(addr);
         let refused = Skepd::start(options).await.err().expect("it does not start").to_string();
         assert!(refused.contains("give --docker-api-tls-cert"), "{refused}");
+    }
+    if skipped(missing_programs("clients of a plain port", &["curl"])) {
+        return;
     }
     let options = SkepdOptions::new(skepd(), "manager-1")
         .argument("--docker-api")

@@ -164,7 +164,8 @@ impl Cluster {
     /// Stops a member with SIGTERM, and waits.
     pub async fn stop(&mut self, id: u16) -> ExitStatus {
         let pid = self.pid(id).expect("it runs");
-        let asked = Command::new("kill").arg(pid.to_string()).status().expect("kill");
+        let asked =
+            Command::new("sh").args(["-c", &format!("kill {pid}")]).status().expect("a shell");
         assert!(asked.success());
         self.ended(id).await
     }

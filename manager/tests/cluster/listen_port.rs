@@ -8,7 +8,7 @@ use skep_testkit::{
     skepd_process::{SETTLE_LIMIT, Skepd, SkepdOptions},
 };
 
-use crate::cluster::support::{create_surely, skepd, update_node};
+use crate::cluster::support::{create_surely, skepd, update_node, wait_for_log};
 
 async fn start_on(host: &NetworkHost, name: &str) -> Skepd {
     let mut options = SkepdOptions::new(skepd(), name).on(host.clone());
@@ -88,7 +88,7 @@ async fn workers_follow_the_only_manager_to_another_port() {
     wait_until_saved(&manager, &manager.addr().to_string()).await;
 
     restart_with(&mut manager, &["--listen", ":2400"]).await;
-    assert!(manager.log().contains("the listen port has changed"), "{}", manager.log());
+    wait_for_log(&manager, "the listen port has changed").await;
     wait_until_saved(&worker, &format!("{}:2400", host.addr)).await;
     assert_eq!(restart_with(&mut manager, &[]).await, "0.0.0.0:2400");
     create_surely(&manager, "after").await;

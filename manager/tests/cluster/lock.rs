@@ -9,7 +9,7 @@ use skep_proto::{
 use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd};
 use tonic::Code;
 
-use crate::cluster::support::{create_surely, start, update_cluster};
+use crate::cluster::support::{create_surely, start, update_cluster, wait_for_log};
 
 async fn unlock(manager: &Skepd, key: &str) -> Result<(), tonic::Status> {
     let request = UnlockRequest { unlock_key: key.to_owned() };
@@ -66,7 +66,7 @@ async fn a_key_file_in_any_encoding_unlocks_a_manager() {
 
     fs::write(&file, "SWMKEY-1").unwrap();
     restart_locked(&mut manager).await;
-    assert!(manager.log().contains("holds no unlock key"), "{}", manager.log());
+    wait_for_log(&manager, "holds no unlock key").await;
     unlock(&manager, &key).await.unwrap();
     create_surely(&manager, "after").await;
 }
@@ -120,16 +120,6 @@ async fn locking_a_cluster_later_leaves_no_plaintext_key() {
     manager.kill();
     manager.restart().await.unwrap();
     create_surely(&manager, "unlocked").await;
-}
-
-async fn wait_for_log(manager: &Skepd, text: &str) {
-    manager
-        .wait_for(text, SETTLE_LIMIT, async |manager| {
-            let log = fs::read_to_string(manager.log_path()).map_err(|error| error.to_string())?;
-            if log.contains(text) { Ok(()) } else { Err("it is not in the log".to_owned()) }
-        })
-        .await
-        .unwrap();
 }
 
 /// All files in a folder that contain these bytes.

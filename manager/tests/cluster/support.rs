@@ -151,3 +151,15 @@ pub fn skep_succeeds(manager: &Skepd, words: &[&str]) -> String {
     assert!(output.status.success(), "{words:?}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
+
+/// Waits for a text in the log. A daemon logs on a thread of its own, so a line can come after what it tells of.
+pub async fn wait_for_log(manager: &Skepd, text: &str) {
+    manager
+        .wait_for(text, SETTLE_LIMIT, async |manager| {
+            let log =
+                std::fs::read_to_string(manager.log_path()).map_err(|error| error.to_string())?;
+            if log.contains(text) { Ok(()) } else { Err("it is not in the log".to_owned()) }
+        })
+        .await
+        .unwrap();
+}

@@ -5,7 +5,7 @@ use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd, SkepdCluster};
 
 use super::{remove_node, wait_for_group, wait_for_state};
 use crate::cluster::support::{
-    cluster, cluster_object, create_surely, start, update_cluster, update_node,
+    cluster, cluster_object, create_surely, start, update_cluster, update_node, wait_for_log,
 };
 
 /// A swarm with a manager and a worker that are down.
@@ -72,8 +72,7 @@ async fn a_node_that_was_removed_while_it_was_down_learns_of_it_when_it_is_back(
     for node in [worker, manager] {
         let error = wait_for_state(node, DaemonState::Inactive).await;
         assert!(error.contains("was removed from swarm"), "{}: {error}", node.name());
-        let log = node.log();
-        assert!(log.contains("this node was removed from the swarm"), "{log}");
+        wait_for_log(node, "this node was removed from the swarm").await;
         assert!(!node.state_dir().join("certificates").exists());
     }
     let kept = manager.state_dir().join("removed-manager");
@@ -125,7 +124,6 @@ async fn a_node_that_was_removed_while_the_root_was_rotated_says_what_to_do() {
             }
         });
         said.await.unwrap();
-        let log = node.log();
-        assert!(log.contains("skep swarm leave --force"), "{}: {log}", node.name());
+        wait_for_log(node, "skep swarm leave --force").await;
     }
 }

@@ -14,7 +14,7 @@ use skep_proto::{
 use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd};
 
 use super::{is_root, mounts::Mount, remove_node, start_through, wait_for_group, wait_for_state};
-use crate::cluster::support::{cluster, create_surely, names, start, update_node};
+use crate::cluster::support::{cluster, create_surely, names, start, update_node, wait_for_log};
 
 /// Root without capabilities needs file permissions like any other user.
 const WITHOUT_RIGHTS: &str = "setpriv --inh-caps=-all --bounding-set=-all";
@@ -123,7 +123,7 @@ async fn an_unusable_file_is_reported_and_the_manager_works_after_a_repair() {
         let error = wait_for_state(&manager, DaemonState::Error).await;
         assert!(error.contains(expected), "{name} {fault:?}: {error}");
         assert!(error.contains(&*manager.state_dir().to_string_lossy()), "{error}");
-        assert!(manager.log().contains(expected), "the log does not say so: {}", manager.log());
+        wait_for_log(&manager, expected).await;
         manager.kill();
         broken.mend();
     }

@@ -88,7 +88,7 @@ async fn workers_follow_the_only_manager_to_another_port() {
     wait_until_saved(&manager, &manager.addr().to_string()).await;
 
     restart_with(&mut manager, &["--listen", ":2400"]).await;
-    wait_for_log(&manager, "the listen port has changed").await;
+    wait_for_log(&manager, &["the listen port has changed"]).await;
     wait_until_saved(&worker, &format!("{}:2400", host.addr)).await;
     assert_eq!(restart_with(&mut manager, &[]).await, "0.0.0.0:2400");
     create_surely(&manager, "after").await;

@@ -66,7 +66,7 @@ async fn a_key_file_in_any_encoding_unlocks_a_manager() {
 
     fs::write(&file, "SWMKEY-1").unwrap();
     restart_locked(&mut manager).await;
-    wait_for_log(&manager, "holds no unlock key").await;
+    wait_for_log(&manager, &["holds no unlock key"]).await;
     unlock(&manager, &key).await.unwrap();
     create_surely(&manager, "after").await;
 }
@@ -82,7 +82,7 @@ async fn a_rotated_unlock_key_replaces_the_old_one() {
     .await;
     let new = manager.keys().await.unwrap().unlock_key;
     assert_ne!(old, new);
-    wait_for_log(&manager, "node key re-encrypted").await;
+    wait_for_log(&manager, &["node key re-encrypted"]).await;
     restart_locked(&mut manager).await;
     unlock(&manager, &old).await.unwrap_err();
     unlock(&manager, &new).await.unwrap();
@@ -102,7 +102,7 @@ async fn locking_a_cluster_later_leaves_no_plaintext_key() {
     };
     update_cluster(&manager, autolock(true)).await;
     // The key of the raft log was on the disk in plaintext, so it is replaced.
-    wait_for_log(&manager, "raft log key rotated").await;
+    wait_for_log(&manager, &["raft log key rotated"]).await;
     let key = manager.keys().await.unwrap().unlock_key;
     restart_locked(&mut manager).await;
     unlock(&manager, &key).await.unwrap();

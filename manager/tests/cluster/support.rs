@@ -152,14 +152,12 @@ pub fn skep_succeeds(manager: &Skepd, words: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Waits for a text in the log. A daemon logs on a thread of its own, so a line can come after what it tells of.
-pub async fn wait_for_log(manager: &Skepd, text: &str) {
-    manager
-        .wait_for(text, SETTLE_LIMIT, async |manager| {
-            let log =
-                std::fs::read_to_string(manager.log_path()).map_err(|error| error.to_string())?;
-            if log.contains(text) { Ok(()) } else { Err("it is not in the log".to_owned()) }
-        })
-        .await
-        .unwrap();
+/// Waits for a log line that contains all of these texts. Logging is asynchronous, so it can lag behind the state.
+pub async fn wait_for_log(manager: &Skepd, texts: &[&str]) {
+    let found = manager.wait_for("a log line", SETTLE_LIMIT, async |manager| {
+        let log = std::fs::read_to_string(manager.log_path()).map_err(|error| error.to_string())?;
+        let has_all = |line: &str| texts.iter().all(|text| line.contains(text));
+        log.lines().any(has_all).then_some(()).ok_or(format!("none has {texts:?}"))
+    });
+    found.await.unwrap();
 }

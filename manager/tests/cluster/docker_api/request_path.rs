@@ -26,7 +26,7 @@ use skep_manager::{
 };
 use skep_proto::swarmkit::{ListConfigsRequest, control_client::ControlClient};
 use skep_testkit::{
-    skepd_process::{PROCESS_LIMIT, Skepd, SkepdCluster, SkepdOptions, free_loopback},
+    skepd_process::{SkepdCluster, SkepdOptions, free_loopback},
     writers::create_config,
 };
 use tempfile::TempDir;
@@ -40,7 +40,10 @@ use tonic::{Code, Status, body::Body, transport::Endpoint};
 use tower::{ServiceExt as _, layer::layer_fn, service_fn};
 
 use super::{client::ask, ports::Certificates};
-use crate::cluster::{in_process::Member, support::skepd};
+use crate::cluster::{
+    in_process::Member,
+    support::{skepd, wait_for_log},
+};
 
 const REFUSAL: &str = "refused by the layer";
 
@@ -249,14 +252,6 @@ async fn a_layer_can_refuse_reads_from_the_local_replica() {
     assert!(setup.calls.lock().iter().all(|call| !call.is_encoded));
 }
 
-async fn wait_for_log_line(manager: &Skepd, parts: &[&str]) {
-    let found = manager.wait_for("a log line", PROCESS_LIMIT, async |manager| {
-        let has_all = |line: &str| parts.iter().all(|part| line.contains(part));
-        manager.log().lines().any(has_all).then_some(()).ok_or(format!("none has {parts:?}"))
-    });
-    found.await.unwrap();
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_knows_the_entrance_of_a_write_on_a_follower() {
     let cluster = SkepdCluster::form_with(["manager-1", "manager-2"].map(|name| {
@@ -270,8 +265,8 @@ async fn the_leader_knows_the_entrance_of_a_write_on_a_follower() {
         assert_eq!(ask(follower, "POST", "/configs/create", spec).await.0, status);
     }
     for result in ["result=Ok", "result=AlreadyExists"] {
-        wait_for_log_line(follower, &["docker-socket", "Control/CreateConfig", result]).await;
+        wait_for_log(follower, &["docker-socket", "Control/CreateConfig", result]).await;
     }
     let origin = format!("docker-socket on node {}", follower.status().await.unwrap().node_id);
-    wait_for_log_line(leader, &["write committed", &origin]).await;
+    wait_for_log(leader, &["write committed", &origin]).await;
 }

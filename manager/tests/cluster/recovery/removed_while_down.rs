@@ -72,7 +72,7 @@ async fn a_node_that_was_removed_while_it_was_down_learns_of_it_when_it_is_back(
     for node in [worker, manager] {
         let error = wait_for_state(node, DaemonState::Inactive).await;
         assert!(error.contains("was removed from swarm"), "{}: {error}", node.name());
-        wait_for_log(node, "this node was removed from the swarm").await;
+        wait_for_log(node, &["this node was removed from the swarm"]).await;
         assert!(!node.state_dir().join("certificates").exists());
     }
     let kept = manager.state_dir().join("removed-manager");
@@ -124,6 +124,6 @@ async fn a_node_that_was_removed_while_the_root_was_rotated_says_what_to_do() {
             }
         });
         said.await.unwrap();
-        wait_for_log(node, "skep swarm leave --force").await;
+        wait_for_log(node, &["skep swarm leave --force"]).await;
     }
 }

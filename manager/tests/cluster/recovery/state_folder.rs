@@ -123,7 +123,7 @@ async fn an_unusable_file_is_reported_and_the_manager_works_after_a_repair() {
         let error = wait_for_state(&manager, DaemonState::Error).await;
         assert!(error.contains(expected), "{name} {fault:?}: {error}");
         assert!(error.contains(&*manager.state_dir().to_string_lossy()), "{error}");
-        wait_for_log(&manager, expected).await;
+        wait_for_log(&manager, &[expected]).await;
         manager.kill();
         broken.mend();
     }

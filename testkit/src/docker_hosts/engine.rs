@@ -139,7 +139,7 @@ impl DockerHost {
         let mut command = self.command("dockerd");
         command.args(["--debug", "--cgroup-parent", &format!("/{}", self.cgroup)]);
         command.args(&self.arguments);
-        // Go's garbage collector would take a third of the engine's CPU time.
+        // Fewer garbage collections save CPU time in the engine's many short helper processes.
         command.env("GOGC", "800");
         let mut processes = self.processes();
         if processes.engine.is_none() {

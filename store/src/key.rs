@@ -57,7 +57,8 @@ impl Key {
     pub fn lower(text: &str) -> Key {
         if text.len() <= WHOLE_MAX && text.is_ascii() {
             let mut key = Key::exact(text);
-            key.0[..WHOLE_MAX].make_ascii_lowercase();
+            // The length in the last byte is below all letters, and 32 bytes are one vector.
+            key.0.make_ascii_lowercase();
             key
         } else {
             Key::exact(&text.to_lowercase())

@@ -20,12 +20,14 @@ const PACK_BYTES_MIN: usize = 1024;
 /// Maximum buffer size to keep for the next entry.
 const BUFFER_KEPT_BYTES: usize = 512 * 1024;
 
+/// Whether the entry is worth packing.
+pub(crate) fn is_large(entry: &[u8]) -> bool {
+    entry.len() >= PACK_BYTES_MIN
+}
+
 /// Packs the entry if that makes it smaller. `buffer` is reused.
 pub(crate) fn pack(entry: Bytes, buffer: &mut Vec<u8>) -> Bytes {
     let Ok(length) = u32::try_from(entry.len()) else { return entry };
-    if entry.len() < PACK_BYTES_MIN {
-        return entry;
-    }
     let needed = HEAD_BYTES + get_maximum_output_size(entry.len());
     if buffer.len() < needed {
         buffer.resize(needed, 0);
@@ -91,7 +93,7 @@ mod tests {
         assert_eq!(plain_entry(small).unwrap(), &alike[..]);
 
         let few = b"\x08\x07".repeat(100);
-        assert_eq!(packed(&few), few);
+        assert!(is_large(&alike) && !is_large(&few));
         let mut rng = <rand::rngs::StdRng as rand::SeedableRng>::seed_from_u64(1);
         let mut random = vec![0; 5_000];
         rand::RngCore::fill_bytes(&mut rng, &mut random[1..]);

@@ -187,7 +187,7 @@ impl Writer {
         if entry.len() > PROPOSAL_BYTES_MAX {
             return Err(Refusal::TooLarge);
         }
-        let entry = match leading.proposer.packs(tables) {
+        let entry = match packed::is_large(&entry) && leading.proposer.packs(tables) {
             true => packed::pack(entry, &mut self.packing_buffer),
             false => entry,
         };

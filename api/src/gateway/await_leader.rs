@@ -25,6 +25,10 @@ pub(super) async fn await_leader(
     route: &dyn LeaderRoute,
     until: Instant,
 ) -> Result<Leader, Status> {
+    // Subscribing takes locks and allocates, and mostly there is a leader.
+    if let known @ (Leader::Local | Leader::Remote { .. }) = route.leader() {
+        return Ok(known);
+    }
     loop {
         // Subscribe before checking, so that no change is missed.
         let changed = route.changed();

@@ -109,14 +109,13 @@ where
     let caller = parts
         .extensions
         .get::<Caller>()
-        .cloned()
         .ok_or_else(|| Status::internal("the gateway did not set the caller"))?;
 
     if route.method.client_streaming {
         return match await_leader(&*context.leader, until).await? {
             Leader::Remote { addr, .. } => {
                 refuse_second_redirect(&parts.headers)?;
-                let headers = outgoing(&parts.headers, &caller, deadline);
+                let headers = outgoing(&parts.headers, caller, deadline);
                 attempt(context, route, &addr, headers, body, deadline).await.map_err(Status::from)
             }
             _ => answer(serve(route, services, Request::from_parts(parts, body)).await),
@@ -130,13 +129,12 @@ where
         .map_err(|_| Status::deadline_exceeded("the request did not arrive in time"))??;
     let mut refused_delay = REFUSED_RETRY_DELAY;
     loop {
-        let changed = context.leader.changed();
         let leader = await_leader(&*context.leader, until).await?;
         let again = Body::new(Full::new(body.clone()));
         let asked = match &leader {
             Leader::Remote { addr, .. } => {
                 refuse_second_redirect(&parts.headers)?;
-                let headers = outgoing(&parts.headers, &caller, deadline);
+                let headers = outgoing(&parts.headers, caller, deadline);
                 attempt(context, route, addr, headers, again, deadline).await
             }
             _ => answer(
@@ -180,7 +178,11 @@ where
             ?leader,
             "call to the leader failed and is made again: {status}"
         );
-        let _ = tokio::time::timeout_at(next, changed).await;
+        // Subscribe before checking, so that no change is missed.
+        let changed = context.leader.changed();
+        if context.leader.leader() == leader {
+            let _ = tokio::time::timeout_at(next, changed).await;
+        }
     }
 }
 

@@ -66,14 +66,14 @@ pub(super) async fn update(
             }));
         }
         if ticks_fast(spec) && !current.spec.as_ref().is_some_and(ticks_fast) {
-            control.group.check_all_ours().await.map_err(|error| {
+            control.shared.group.check_all_ours().await.map_err(|error| {
                 ControlError::Precondition(format!(
                     "the raft group keeps SwarmKit's timing: {error}"
                 ))
             })?;
         }
         let wanted_ca = spec.ca_config.clone().unwrap_or_default();
-        control.ca.change(current, &wanted_ca).await?
+        control.shared.ca.change(current, &wanted_ca).await?
     };
     let cluster = control
         .write(|tx| {

@@ -54,14 +54,20 @@ const INLINE_VISITS_MAX: usize = 1000;
 /// The Control service. Cheap to clone; all clones are one service.
 #[derive(Clone)]
 pub struct ControlService {
+    shared: Arc<Shared>,
+    /// Who made the call, in the clone that its handler gets.
+    origin: Option<Origin>,
+}
+
+/// Shared as a whole, because each request clones the service.
+#[derive(Clone)]
+struct Shared {
     store: Store,
     group: Arc<dyn RaftGroup>,
     ca: Arc<dyn CaChange>,
     rng: Arc<Mutex<Box<dyn RngCore + Send>>>,
     /// Queries that visit many objects.
     queries: QueryPool,
-    /// Who made the call, in the clone that its handler gets.
-    origin: Option<Origin>,
 }
 
 impl ControlService {
@@ -74,30 +80,25 @@ impl ControlService {
         rng: impl RngCore + Send + 'static,
     ) -> ControlService {
         let queries = QueryPool::new(store.clone(), group.clone(), QUERIES_MAX);
-        ControlService {
-            store,
-            group,
-            ca,
-            rng: Arc::new(Mutex::new(Box::new(rng))),
-            queries,
-            origin: None,
-        }
+        let shared = Shared { store, group, ca, rng: Arc::new(Mutex::new(Box::new(rng))), queries };
+        ControlService { shared: Arc::new(shared), origin: None }
     }
 
     /// The same service without read barriers. It reads on any manager and without a quorum, but may miss recent writes.
     pub fn stale(&self) -> ControlService {
-        ControlService { queries: self.queries.stale(), ..self.clone() }
+        let shared = Shared { queries: self.shared.queries.stale(), ..Shared::clone(&self.shared) };
+        ControlService { shared: Arc::new(shared), origin: self.origin.clone() }
     }
 
     /// The service for the handler of one request.
     fn for_request<T>(&self, request: &Request<T>) -> ControlService {
-        ControlService { origin: Origin::of(request), ..self.clone() }
+        ControlService { shared: self.shared.clone(), origin: Origin::of(request) }
     }
 
     /// A view that holds every write acknowledged before the call.
     async fn read(&self) -> Result<View, ControlError> {
-        self.queries.read_barrier().await?;
-        Ok(self.store.view())
+        self.shared.queries.read_barrier().await?;
+        Ok(self.shared.store.view())
     }
 
     /// Computes an answer on a view that holds every write acknowledged before the call. If it `visits` many objects, that
@@ -109,7 +110,7 @@ impl ControlService {
         compute: impl FnOnce(&Tables) -> Result<R, ControlError> + Send + 'static,
     ) -> Result<Response<R>, Status> {
         if visits > INLINE_VISITS_MAX {
-            return self.queries.run(move |view: View| compute(&view)).await;
+            return self.shared.queries.run(move |view: View| compute(&view)).await;
         }
         let view = self.read().await?;
         Ok(Response::new(compute(&view)?))
@@ -117,7 +118,7 @@ impl ControlService {
 
     /// How many objects a question to an index visits, as far as [`query`](Self::query) needs to know.
     fn visits<T: Object>(&self, by: By) -> usize {
-        self.store.view().count_up_to::<T>(by, INLINE_VISITS_MAX + 1)
+        self.shared.store.view().count_up_to::<T>(by, INLINE_VISITS_MAX + 1)
     }
 
     /// Runs one transaction. When the future is dropped the write may still happen.
@@ -125,14 +126,14 @@ impl ControlService {
         &self,
         transaction: impl FnOnce(&mut Tx) -> Result<R, ControlError>,
     ) -> Result<R, ControlError> {
-        let result = self.store.update(transaction).await?;
+        let result = self.shared.store.update(transaction).await?;
         tracing::debug!(origin = self.origin.as_ref().map(Origin::to_string), "write committed");
         Ok(result)
     }
 
     /// An id for a new object.
     fn new_id(&self) -> String {
-        Id::random(&mut *self.rng.lock()).to_string()
+        Id::random(&mut *self.shared.rng.lock()).to_string()
     }
 }
 

@@ -40,7 +40,7 @@ pub(super) async fn get(
             network_status::add(&view, std::slice::from_mut(&mut network));
             Ok(network)
         };
-        control.queries.run(query).await?.into_inner()
+        control.shared.queries.run(query).await?.into_inner()
     } else {
         let view = control.read().await?;
         found(&view)?
@@ -65,7 +65,7 @@ pub(super) async fn list(
             network_status::add(&view, &mut networks);
             Ok(networks)
         };
-        control.queries.run(query).await?
+        control.shared.queries.run(query).await?
     } else {
         control.query(visits, found).await?
     };

@@ -16,6 +16,7 @@ mod switch;
 
 use std::{
     convert::Infallible,
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -35,7 +36,7 @@ type Layered = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 /// The services of a daemon behind the layers. Cheap to clone.
 #[derive(Clone)]
 pub struct RequestPath {
-    daemon: Daemon,
+    daemon: Arc<Daemon>,
     service: Layered,
 }
 
@@ -55,7 +56,7 @@ impl RequestPath {
             .layer_fn(log::LogCalls)
             .layer(innermost)
             .service(Switch::new(daemon.clone()));
-        RequestPath { daemon, service: Layered::new(service) }
+        RequestPath { daemon: Arc::new(daemon), service: Layered::new(service) }
     }
 
     /// The daemon.

@@ -5,6 +5,7 @@
 
 use std::{
     convert::Infallible,
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -29,7 +30,10 @@ use crate::{
 
 /// Sends each request to the daemon itself or to the manager behind it.
 #[derive(Clone)]
-pub struct Switch {
+pub struct Switch(Arc<Services>);
+
+/// Shared as a whole, because each request clones the switch.
+struct Services {
     daemon: Daemon,
     lifecycle: DaemonServer<DaemonService>,
     restore: RestoreServer<RestoreService>,
@@ -40,18 +44,18 @@ impl Switch {
     pub fn new(daemon: Daemon) -> Switch {
         let lifecycle = DaemonServer::new(DaemonService::new(daemon.clone()));
         let restore = RestoreServer::new(RestoreService::new(daemon.clone()));
-        Switch { daemon, lifecycle, restore }
+        Switch(Arc::new(Services { daemon, lifecycle, restore }))
     }
 
     /// Without a manager a daemon can still report about itself and its machine.
     fn diagnosis(&self, node: Option<&Node>) -> DiagnosisServer<DiagnosisService> {
         DiagnosisServer::new(DiagnosisService::new(Reporter {
-            state_dir: self.daemon.config().state_dir.clone(),
+            state_dir: self.0.daemon.config().state_dir.clone(),
             clock: node.map_or_else(Clock::system, |node| node.security().clock().clone()),
             node: node.map(|node| (node.security().clone(), node.key_file().clone())),
             known_managers: node.map(Node::known_managers).unwrap_or_default(),
             manager: None,
-            engine: self.daemon.config().engine.clone(),
+            engine: self.0.daemon.config().engine.clone(),
         }))
     }
 }
@@ -68,12 +72,12 @@ impl Service<Request<Body>> for Switch {
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let service = request.uri().path().trim_start_matches('/').split('/').next();
         if service == Some(DaemonServer::<DaemonService>::NAME) {
-            return self.lifecycle.clone().oneshot(request).boxed();
+            return self.0.lifecycle.clone().oneshot(request).boxed();
         }
         if service == Some(RestoreServer::<RestoreService>::NAME) {
-            return self.restore.clone().oneshot(request).boxed();
+            return self.0.restore.clone().oneshot(request).boxed();
         }
-        let state = self.daemon.state();
+        let state = self.0.daemon.state();
         let is_diagnosis = service == Some(DiagnosisServer::<DiagnosisService>::NAME);
         let status: Status = match state {
             State::Active(node) => match node.manager() {

@@ -32,7 +32,7 @@ pub(super) async fn get(
 ) -> Result<GetNodeResponse, ControlError> {
     let view = control.read().await?;
     let node = Node::clone(wanted(&view, &request.node_id)?);
-    let node = with_status(node, &members(&*control.group));
+    let node = with_status(node, &members(&*control.shared.group));
     Ok(GetNodeResponse { node: Some(node) })
 }
 
@@ -43,7 +43,7 @@ pub(super) async fn list(
     request: ListNodesRequest,
 ) -> Result<Response<ListNodesResponse>, Status> {
     let visits = control.visits::<Node>(common_filter!(request.filters)?.by());
-    let group = control.group.clone();
+    let group = control.shared.group.clone();
     let found = move |tables: &Tables| {
         let filter = common_filter!(request.filters)?;
         let own = request.filters.clone().unwrap_or_default();
@@ -74,8 +74,10 @@ pub(super) async fn update(
         .write(|tx| {
             let mut node: Node = at_version(tx, &request.node_id, request.node_version)?;
             match (desired_role(&node), spec.desired_role()) {
-                (NodeRole::Manager, NodeRole::Worker) => demotable(tx, &*control.group, &node.id)?,
-                (NodeRole::Worker, NodeRole::Manager) => promotable(&*control.group, &node)?,
+                (NodeRole::Manager, NodeRole::Worker) => {
+                    demotable(tx, &*control.shared.group, &node.id)?
+                }
+                (NodeRole::Worker, NodeRole::Manager) => promotable(&*control.shared.group, &node)?,
                 _ => {}
             }
             let mut spec = spec.clone();
@@ -84,7 +86,7 @@ pub(super) async fn update(
             Ok(tx.update(node)?)
         })
         .await?;
-    let node = with_status(Node::clone(&node), &members(&*control.group));
+    let node = with_status(Node::clone(&node), &members(&*control.shared.group));
     Ok(UpdateNodeResponse { node: Some(node) })
 }
 

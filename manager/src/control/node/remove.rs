@@ -25,7 +25,7 @@ pub(in super::super) async fn remove(
 ) -> Result<RemoveNodeResponse, ControlError> {
     let once = || {
         control.write(|tx| {
-            let id = removable(tx, &*control.group, &request)?;
+            let id = removable(tx, &*control.shared.group, &request)?;
             shut_out(tx, &id)?;
             for task in unfinished_tasks(tx, id) {
                 orphan(tx, &task)?;
@@ -127,11 +127,12 @@ async fn orphan_in_batches(
 ) -> Result<(), ControlError> {
     let tasks = control
         .write(|tx| {
-            let id = removable(tx, &*control.group, request)?;
+            let id = removable(tx, &*control.shared.group, request)?;
             Ok(unfinished_tasks(tx, id))
         })
         .await?;
     let results = control
+        .shared
         .store
         .batch_of_any_size(&tasks, |tx, id| match tx.get::<Task>(id) {
             Some(_) => orphan(tx, id),

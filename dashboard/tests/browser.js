@@ -71,6 +71,9 @@ export async function inBrowser(use) {
     const page = await open(context);
     await visit(page, link);
     await use(page, browser);
+  } catch (error) {
+    console.error(complaints.join('\n'));
+    throw error;
   } finally {
     await browser.close();
   }

@@ -178,6 +178,15 @@ async function timeRange(page) {
   await page.getByText('No events in this period.').waitFor();
 }
 
+/** A page whose scripts do not arrive says what to do. @param {Page} page */
+async function failedLoad(page) {
+  await page.route('**/web/live.js', (route) => route.abort(), { times: 1 });
+  await page.reload();
+  await page.getByText('reload the page').waitFor();
+  await visit(page, '/');
+  assert.equal(await page.getByText('reload the page').count(), 0);
+}
+
 await inBrowser(async (page, browser) => {
   await serviceLife(page);
   await markup(page);
@@ -186,6 +195,7 @@ await inBrowser(async (page, browser) => {
   await timeRange(page);
   await deployment(page);
   assert.deepEqual(complaints, []);
+  await failedLoad(page);
   // The check runs as a script in the page, which the policy forbids.
   const checked = await browser.newContext({ bypassCSP: true, storageState: await page.context().storageState() });
   await accessibility(checked, 'light');

@@ -39,6 +39,7 @@ function begin() {
 function draw() {
   if (access.signedIn && connection.state === 'signed out') access.signedIn = false;
   const views = access.signedIn ? shell(page()) : signInPage(() => location.reload());
+  document.getElementById('not-loaded')?.remove();
   show(document.body, views);
   const text = access.signedIn ? title() : 'Skep';
   if (document.title !== text) document.title = text;

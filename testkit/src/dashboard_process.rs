@@ -19,12 +19,29 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 pub struct Dashboard {
     process: Child,
     printed: BufReader<ChildStdout>,
+    /// It has a network namespace of its own.
+    is_isolated: bool,
 }
 
 impl Dashboard {
     /// Starts the program `skep` on a free port of loopback, for the daemon with this control socket.
     pub fn start(skep: &Path, socket: &Path) -> io::Result<Dashboard> {
-        let mut process = Command::new(skep)
+        Dashboard::spawn(Command::new(skep), socket, false)
+    }
+
+    /// Like [`start`](Self::start), for a browser, which must come from [`command`](Self::command). Chromium aborts its
+    /// requests when any network interface changes, so both get a network namespace wherever other tests can add one.
+    pub fn start_for_browser(skep: &Path, socket: &Path) -> io::Result<Dashboard> {
+        if !crate::network::is_available() {
+            return Dashboard::start(skep, socket);
+        }
+        let mut command = Command::new("unshare");
+        command.args(["--net", "sh", "-c", r#"ip link set lo up && exec "$0" "$@""#]).arg(skep);
+        Dashboard::spawn(command, socket, true)
+    }
+
+    fn spawn(mut skep: Command, socket: &Path, is_isolated: bool) -> io::Result<Dashboard> {
+        let mut process = skep
             .env_clear()
             .env("SKEP_SOCKET", socket)
             .envs(crate::command::NO_IMAGE_LOOKUPS)
@@ -32,7 +49,17 @@ impl Dashboard {
             .stdout(Stdio::piped())
             .spawn()?;
         let printed = BufReader::new(process.stdout.take().ok_or_else(|| missing("output"))?);
-        Ok(Dashboard { process, printed })
+        Ok(Dashboard { process, printed, is_isolated })
+    }
+
+    /// A command for a program that can reach the dashboard.
+    pub fn command(&self, program: &str) -> Command {
+        if !self.is_isolated {
+            return Command::new(program);
+        }
+        let mut command = Command::new("nsenter");
+        command.args(["--net", "--target", &self.process.id().to_string(), program]);
+        command
     }
 
     /// The next link. It is printed when the one before has been used.

@@ -29,9 +29,9 @@ fn in_browser(script: &str, socket: &Path) -> Option<(Dashboard, Command)> {
         return None;
     }
     let packages = node_packages(Path::new(env!("CARGO_TARGET_TMPDIR")), "browser", &PACKAGES)?;
-    let mut dashboard = Dashboard::start(Path::new(SKEP), socket).unwrap();
+    let mut dashboard = Dashboard::start_for_browser(Path::new(SKEP), socket).unwrap();
     let path = format!("{}:{}", programs().display(), std::env::var("PATH").unwrap());
-    let mut command = Command::new("node");
+    let mut command = dashboard.command("node");
     command.arg(Path::new(SCRIPTS).join(script)).arg(dashboard.link().unwrap()).arg(packages);
     command
         .env_clear()

@@ -26,5 +26,14 @@ pub enum NetworkError {
 
 /// Whether to skip a test that needs network namespaces; see [`requirements::skipped`].
 pub fn skipped() -> bool {
-    requirements::skipped(requirements::missing("network namespaces", PROGRAMS))
+    requirements::skipped(missing())
+}
+
+/// Whether tests can create network namespaces.
+pub(crate) fn is_available() -> bool {
+    missing().is_none()
+}
+
+fn missing() -> Option<String> {
+    requirements::missing("network namespaces", PROGRAMS)
 }

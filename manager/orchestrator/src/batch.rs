@@ -88,11 +88,15 @@ impl ReconcileState {
     /// Records the outcome of an action.
     pub(super) fn record(&mut self, action: &Action, outcome: ActionOutcome, now: UnixMicros) {
         match *action {
-            Action::Reconcile(at) | Action::Move { at, .. } | Action::GiveUpMove(at) => {
+            Action::Reconcile(at) => {
                 self.record_slot(at, &outcome);
+                if !outcome.in_progress {
+                    self.settle(at);
+                }
             }
+            Action::Move { at, .. } | Action::GiveUpMove(at) => self.record_step(at, &outcome),
             Action::Replace { at, .. } => {
-                self.record_slot(at, &outcome);
+                self.record_step(at, &outcome);
                 if let Some(update) =
                     self.services.get_mut(&at.service).and_then(|k| k.update.as_mut())
                 {
@@ -127,6 +131,12 @@ impl ReconcileState {
         }
     }
 
+    /// A step of a move or an update knows only its own part. Whether the whole slot is at rest takes a reconciliation.
+    fn record_step(&mut self, at: SlotId, outcome: &ActionOutcome) {
+        self.record_slot(at, outcome);
+        self.touched.extend((!outcome.in_progress && self.in_progress.contains(&at)).then_some(at));
+    }
+
     fn record_slot(&mut self, at: SlotId, outcome: &ActionOutcome) {
         let Some(known) = self.services.get_mut(&at.service) else { return };
         match (&mut known.update, outcome.moved) {
@@ -141,10 +151,7 @@ impl ReconcileState {
         if let Some(when) = outcome.recheck_at {
             self.wake_at(when, Wake::Slot(at));
         }
-        match outcome.in_progress {
-            true => drop(self.in_progress.insert(at)),
-            false => self.settle(at),
-        }
+        self.in_progress.extend(outcome.in_progress.then_some(at));
         self.prunable.extend(outcome.grown.then_some(at));
         self.touched.extend(outcome.more.then_some(at));
     }

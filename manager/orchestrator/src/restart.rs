@@ -174,10 +174,8 @@ pub(super) fn start(
 ) -> Start {
     let created = UnixMicros::created(new);
     let delay = others.last().map_or_else(|| delay(new), |old| delay_after(old, new, tables));
-    let due = created.after(delay);
-    // A creation time in the future comes from another manager's clock, and says nothing about the delay.
-    if due > now && due.since(now) <= delay {
-        return Start::At(due);
+    if created.is_recent(delay, now) {
+        return Start::At(created.after(delay));
     }
     let stopping = |task: &&Arc<Task>| is_stopping(task, node_of(task, tables));
     // The new task of a move is made before its predecessor has to stop.

@@ -24,6 +24,12 @@ impl UnixMicros {
         Duration::from_micros(u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0))
     }
 
+    /// Whether less than `time` has passed since then. A timestamp in the future comes from another clock, or from before
+    /// this one was set back, so nothing waits for it.
+    pub(super) fn is_recent(self, time: Duration, now: UnixMicros) -> bool {
+        self <= now && now.since(self) < time
+    }
+
     /// That many microseconds after 1970 began.
     pub(super) fn from_micros(micros: i64) -> UnixMicros {
         UnixMicros(micros)

@@ -112,7 +112,7 @@ impl ServiceMoves {
             if let Some(since) = tasks.iter().filter_map(|t| running_since(tables, t)).min() {
                 running.insert(slot);
                 let restarted = tasks.iter().any(|task| ended_by_itself(task));
-                if !restarted || since.after(policy.monitor) <= now {
+                if !restarted || !since.is_recent(policy.monitor, now) {
                     up.insert(slot);
                 }
             }

@@ -59,7 +59,7 @@ impl<'a> SlotMove<'a> {
         let old = alive.find_map(|task| Some((*task, TaskMove::planned(task)?)));
         match (old, new) {
             (Some((old, planned)), Some(new)) => {
-                let overdue = UnixMicros::created(new).after(START_WAIT) <= now;
+                let overdue = !UnixMicros::created(new).is_recent(START_WAIT, now);
                 let placed = state(new) > TaskState::Pending as i32;
                 match (placed || !overdue) && is_called_for(tables, old, &planned) {
                     true => SlotMove::Begun { from: planned.from, new },
@@ -78,7 +78,7 @@ impl<'a> SlotMove<'a> {
             (None, Some(new)) => {
                 let since = new.status.as_ref().map(UnixMicros::of_status).unwrap_or_default();
                 let runs = state(new) == TaskState::Running as i32;
-                match TaskMove::made(new).filter(|_| !runs || since.after(delay) > now) {
+                match TaskMove::made(new).filter(|_| !runs || since.is_recent(delay, now)) {
                     Some(made) => SlotMove::Begun { from: made.from, new },
                     None => SlotMove::None,
                 }

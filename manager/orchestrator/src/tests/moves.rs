@@ -5,7 +5,7 @@ use skep_proto::{
     ids::ServiceId,
     moves::{AtDeadline, Drain, MAX_UNAVAILABLE_LABEL, REBALANCE_LABEL, REBALANCE_ON_RETURN},
     swarmkit::{
-        GlobalService, Mount, Node, ServiceSpec, TaskState, UpdateConfig, mount,
+        GlobalService, Mount, Node, ServiceSpec, Task, TaskState, UpdateConfig, mount,
         node_spec::Availability, node_status::State, service_spec::Mode, task_spec::Runtime,
         update_config::UpdateOrder,
     },
@@ -297,4 +297,36 @@ async fn a_cancelled_rebalance_leaves_running_tasks_where_they_are() {
     assert_eq!(world.rebalance(&[web]).await, 2);
     world.pass(seconds(60)).await;
     assert_eq!(world.nodes(web), "n1 n1 n2 n2");
+}
+
+#[tokio::test]
+async fn a_new_task_starts_if_its_move_times_out_just_as_the_old_node_is_drained() {
+    let (mut world, web) = up(1, replicated(1)).await;
+    world.empty("n1", Drain::default()).await;
+    world.pass(seconds(1)).await;
+    assert_eq!(world.wanted(web).len(), 2);
+    world.clock.advance(seconds(20));
+    world.set_availability("n1", Availability::Drain).await;
+    world.settle().await;
+    world.add_node("n2").await;
+    world.pass(seconds(60)).await;
+    assert_eq!(world.nodes(web), "n2");
+}
+
+#[tokio::test]
+async fn moves_do_not_wait_for_times_of_a_clock_that_was_ahead() {
+    let (mut world, web) = up(2, replicated(2)).await;
+    world.empty("n1", Drain::default()).await;
+    world.pass(seconds(30)).await;
+    assert_eq!(world.nodes(web), "n2 n2");
+    let ahead = Some((world.clock.now() + seconds(3_600)).into());
+    for task in world.running(web) {
+        let mut task = Task::clone(&task);
+        task.status.get_or_insert_default().applied_at = ahead;
+        world.write(|tx| tx.update(task).map(drop)).await;
+    }
+    world.add_node("n3").await;
+    world.empty("n2", Drain::default()).await;
+    world.pass(seconds(30)).await;
+    assert_eq!(world.nodes(web), "n3 n3");
 }

@@ -15,7 +15,7 @@ use skep_proto::{
     ids::{NodeId, TaskId},
     swarmkit::{Node, Task, TaskState, TaskStatus},
 };
-use skep_store::{Commit, Event, Kind, Object, Selector, Store, StoreError, Tx, UpdateError};
+use skep_store::{Commit, Event, Kind, Selector, Store, StoreError, Tx, UpdateError};
 use tokio::time::sleep;
 
 /// SwarmKit's reason for it.
@@ -98,10 +98,10 @@ async fn enforce(store: &Store, nodes: &BTreeSet<NodeId>) -> Result<(), Refused>
     Ok(())
 }
 
-/// Rejects the task, if the task and its node are unchanged. Otherwise the commit that changed them triggers another
-/// check.
+/// Rejects the task, if it is still there and the rules read the same of its node. Any other node triggers another check.
 fn reject(tx: &mut Tx, id: &TaskId, node: &Node) -> Result<(), StoreError> {
-    let same = tx.get_text::<Node>(&node.id).is_some_and(|now| now.meta() == node.meta());
+    let same =
+        tx.get_text::<Node>(&node.id).is_some_and(|now| !rules::reads_differently(node, now));
     let here = |task: &&Arc<Task>| task.node_id == node.id && rules::is_concerned(task);
     if !same || tx.get::<Task>(id).filter(here).is_none() {
         return Ok(());

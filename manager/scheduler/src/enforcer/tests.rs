@@ -219,6 +219,20 @@ async fn tasks_are_rejected_when_their_node_changes() {
     enforcer.abort();
 }
 
+#[tokio::test]
+async fn a_task_is_rejected_although_its_node_has_registered_since_the_check() {
+    let store = store();
+    let _solo = lead_alone(&store);
+    let checked = store.update(|tx| tx.create(node("b", None))).await.unwrap();
+    store.update(|tx| tx.create(task("t1", 1, in_zone("a")))).await.unwrap();
+    let (node_id, task_id) = (NODE.parse().unwrap(), "t1".parse().unwrap());
+    let register = |node: &mut Node| node.status.get_or_insert_default().message = "back".into();
+    store.update(|tx| tx.modify::<Node>(&node_id, register)).await.unwrap();
+    store.update(|tx| reject(tx, &task_id, &checked)).await.unwrap();
+    let status = store.view().get::<Task>(&task_id).unwrap().status.clone().unwrap();
+    assert_eq!(status.state(), TaskState::Rejected);
+}
+
 #[test]
 fn only_what_a_rule_reads_makes_a_node_worth_a_look() {
     let plain = node("a", None);

@@ -36,7 +36,9 @@ impl Reports {
     /// Adds a task's state.
     pub fn task(&mut self, task: TaskId, status: TaskStatus) {
         let queued = self.transient.get(&task).or_else(|| self.ready.get(&task));
-        if queued.is_some_and(|queued| status.state < queued.state) {
+        if queued
+            .is_some_and(|queued| status.state < queued.state || undoes_completion(queued, &status))
+        {
             return;
         }
         if status.state < TaskState::Running as i32 && !self.ready.contains_key(&task) {
@@ -101,6 +103,12 @@ fn take_some(from: &mut HashMap<TaskId, TaskStatus>, most: usize) -> Vec<(TaskId
     some.into_iter().filter_map(|task| from.remove_entry(&task)).collect()
 }
 
+/// A worker that has lost its tasks reports them as failed, also one whose completion is just being written. Its job must not
+/// run again.
+fn undoes_completion(old: &TaskStatus, new: &TaskStatus) -> bool {
+    old.state() == TaskState::Complete && new.state() != TaskState::Complete
+}
+
 /// The status with texts of bounded length.
 pub fn bounded(mut status: TaskStatus) -> TaskStatus {
     for text in [&mut status.message, &mut status.err] {
@@ -114,7 +122,8 @@ pub fn bounded(mut status: TaskStatus) -> TaskStatus {
 
 /// The task with the reported status, signed and dated; `None` if nothing changes.
 pub fn with_status(task: &Task, reported: &TaskStatus, by: &str, at: Timestamp) -> Option<Task> {
-    if !is_new_status(task, reported) {
+    let is_final = task.status.as_ref().is_some_and(|old| undoes_completion(old, reported));
+    if is_final || !is_new_status(task, reported) {
         return None;
     }
     // A report may have no time, as when a node that runs no tasks rejects one.
@@ -161,6 +170,7 @@ mod tests {
             (status(Running, "m"), status(Ready, "late"), false),
             (status(Orphaned, ""), status(Running, "late"), false),
             (status(Running, ""), status(Failed, "exit 1"), true),
+            (status(Complete, ""), status(Failed, "the task is gone"), false),
         ];
         for (stored, reported, expected) in table {
             let task = Task { status: Some(stored.clone()), ..Default::default() };
@@ -194,6 +204,9 @@ mod tests {
         assert_eq!(reports.len(), 1);
         assert_eq!(reports.take(10).tasks, [(task, status(TaskState::Running, "3"))]);
         assert_eq!(reports.len(), 0);
+        reports.task(task, status(TaskState::Complete, "4"));
+        reports.task(task, status(TaskState::Failed, "5"));
+        assert_eq!(reports.take(10).tasks, [(task, status(TaskState::Complete, "4"))]);
     }
 
     #[test]

@@ -90,16 +90,23 @@ pub async fn start(
     let first = match first {
         Some(FirstManager { start, remote }) => {
             let joins = matches!(start, ManagerStart::Join(_));
+            let files = &supervisor.parts.files;
+            let resumes_without_log = matches!(start, ManagerStart::Restart)
+                && (files.is_joining()? || !files.has_raft_log()?);
             match supervisor.start_manager(start, remote).await {
                 Ok(manager) => {
                     if joins {
-                        supervisor.parts.files.delete_removed_manager().await;
+                        files.delete_removed_manager().await;
                     }
                     Some(manager)
                 }
                 // Without a log it had to ask the others. They may be away, or have demoted or removed this node. Its
                 // agent finds that out, and meanwhile the manager is tried again.
-                Err(error @ NodeError::Join { .. }) if !joins => {
+                Err(
+                    error @ (NodeError::Join { .. }
+                    | NodeError::TimedOut { .. }
+                    | NodeError::Ended(_)),
+                ) if resumes_without_log => {
                     warn!(%error, "the manager of this node does not start");
                     supervisor.manager_error.send_replace(Some(error.to_string()));
                     None
@@ -387,6 +394,7 @@ impl Supervisor {
         };
         let founder = matches!(start, ManagerStart::Found(_));
         let joins = matches!(start, ManagerStart::Join(_));
+        let rejoins = matches!(start, ManagerStart::Rejoin(_));
         if joins {
             files.begin_join()?;
         }
@@ -406,6 +414,10 @@ impl Supervisor {
         files.end_join()?;
         // A restarted manager may have to wait for the others, but its operator needs access now.
         if waits && let Err(error) = manager.ready(founder).await {
+            // The group may have removed it, after a demotion. That is handled like the end of any other manager.
+            if rejoins && matches!(error, NodeError::Ended(_)) {
+                return Ok(task);
+            }
             if joins {
                 // While its raft node runs: the group may need its vote to let it go.
                 let left = manager.leave_raft_group().await;

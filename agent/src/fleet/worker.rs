@@ -67,6 +67,11 @@ impl Worker {
         &self.security
     }
 
+    /// The addresses of the managers that it knows.
+    pub fn known_managers(&self) -> Vec<String> {
+        self.remotes.watch().borrow().iter().map(|remote| remote.addr.clone()).collect()
+    }
+
     /// Watches its connection state.
     pub fn watch(&self) -> watch::Receiver<AgentState> {
         self.agent.watch()

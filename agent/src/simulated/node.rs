@@ -143,7 +143,13 @@ impl SimulatedNode {
 
     fn assign_one(&self, state: &mut State, id: TaskId, task: &Task, now: Instant) {
         match state.tasks.get_mut(&id) {
-            Some(known) => known.lifecycle.desire(task.desired_state()),
+            Some(known) => {
+                known.lifecycle.desire(task.desired_state());
+                let end = known.forgotten_end(task, self.config.clock.now());
+                if let (Some(status), Some(reporter)) = (end, &state.reporter) {
+                    reporter.report(id, status);
+                }
+            }
             None => {
                 state.tasks.insert(id, SimulatedTask::new(id, task, self.config.seed));
                 self.arrivals.send_modify(|count| *count += 1);

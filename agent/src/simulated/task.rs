@@ -55,6 +55,8 @@ pub(super) struct SimulatedTask {
     /// Why it is rejected.
     refused: Option<String>,
     ports: Option<PortStatus>,
+    /// It had ended before this node got it, so the node has never reported it.
+    has_arrived_ended: bool,
 }
 
 /// The result of [`SimulatedTask::advance`].
@@ -96,7 +98,15 @@ impl SimulatedTask {
             needs: needs(task, container),
             refused: refused.or_else(|| lost(state)),
             ports: host_ports(task),
+            has_arrived_ended: state > TaskState::Running,
         }
+    }
+
+    /// The status to report if the managers have forgotten that the task has ended, as after a restore.
+    pub fn forgotten_end(&self, assigned: &Task, wall: SystemTime) -> Option<TaskStatus> {
+        let is_alive = |status: &TaskStatus| status.state() <= TaskState::Running;
+        (self.has_arrived_ended && assigned.status.as_ref().is_some_and(is_alive))
+            .then(|| self.status(wall, None))
     }
 
     /// Advances the task as far as possible.

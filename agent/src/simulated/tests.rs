@@ -279,3 +279,13 @@ async fn who_follows_a_log_sees_new_lines_and_new_tasks() {
     bench.update(task("b", "", Assigned, Running));
     assert_eq!((from().await, from().await), ("b".to_owned(), "b".to_owned()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_end_that_a_restore_has_undone_is_reported() {
+    let bench = Bench::new();
+    bench.complete(vec![task("a", "", Rejected, Shutdown)]);
+    bench.complete(vec![task("a", "", Running, Running)]);
+    let reports =
+        tokio::time::timeout(Duration::from_secs(1), bench.reporter.next()).await.unwrap();
+    assert_eq!(reports[0].status.as_ref().unwrap().state(), Rejected);
+}

@@ -19,6 +19,9 @@ use rustix::time::{ClockId, clock_gettime};
 use skep_simulation::{Plan, timeline};
 use tempfile::TempDir;
 
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 /// Real time after which a seed counts as hung. One takes seconds, also without optimizations.
 const SEED_TIMEOUT: Duration = Duration::from_secs(300);
 

@@ -6,7 +6,8 @@ use skep_objects::task::{has_ended, is_wanted};
 use skep_proto::swarmkit::{
     Endpoint, NetworkAttachment, Node, Service, Task, port_config::PublishMode,
 };
-use skep_store::Tables;
+
+use super::change::Change;
 
 /// An address or a port, where it is unique.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,7 +17,8 @@ enum Claim<'a> {
     HostPort { node: &'a str, port: u32 },
 }
 
-pub fn check(tables: &Tables) -> Result<(), String> {
+pub fn check(change: &Change) -> Result<(), String> {
+    let tables = change.new;
     let mut claims: Vec<(Claim, &str)> = Vec::new();
     for node in tables.all::<Node>() {
         claims.extend(addresses(&node.attachments).map(|claim| (claim, &*node.id)));
@@ -32,6 +34,7 @@ pub fn check(tables: &Tables) -> Result<(), String> {
     for task in tables.all::<Task>().filter(|task| !has_ended(task)) {
         claims.extend(addresses(&task.networks).map(|claim| (claim, &*task.id)));
         if is_wanted(task)
+            && !change.restored.contains(&task.id)
             && task.status.as_ref().is_some_and(|status| status.port_status.is_some())
         {
             let ports = ports(task.endpoint.as_deref(), PublishMode::Host);

@@ -1,6 +1,6 @@
 //! What a step has committed, and the words for it.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use skep_objects::{names::hostname, node::desired_role};
 use skep_proto::swarmkit::{
@@ -15,6 +15,8 @@ pub struct Change<'a> {
     pub world: &'a World,
     pub old: &'a Tables,
     pub new: &'a Tables,
+    /// The tasks of a restored backup, whose states may be outdated.
+    pub restored: &'a BTreeSet<String>,
 }
 
 impl Change<'_> {

@@ -1,8 +1,9 @@
 //! After the faults have ended, the swarm reaches its desired state. The errors say what is missing.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use skep_deployer::history::{History, is_unfinished};
+use skep_manager::node::Manager;
 use skep_objects::{
     node::desired_role,
     task::{has_ended, is_wanted},
@@ -65,7 +66,12 @@ fn check_members(world: &World, tables: &skep_store::View) -> Result<(), String>
         {
             return Err(format!("{name} has not become a {:?}", desired_role(node)));
         }
-        if manager.is_some_and(|manager| manager.view().version() < tables.version()) {
+        // A change of the members advances only the version of a store that gets it in a snapshot.
+        let is_behind = |manager: Arc<Manager>| {
+            manager.view().version() < tables.version()
+                && manager.raft().status().applied_index < tables.version()
+        };
+        if manager.is_some_and(is_behind) {
             return Err(format!("{name} has not caught up"));
         }
         managers += usize::from(is_manager);

@@ -1,8 +1,29 @@
 //! No acknowledged write is lost. A restore loses only what was acknowledged after its backup began.
 
-use skep_proto::swarmkit::{Config, Service};
+use skep_proto::swarmkit::{Config, Node, Service, Task};
+use skep_store::Object;
 
+use super::change::Change;
 use crate::{operator::ledger::Ledger, world::World};
+
+/// The state only moves forward: what a manager has applied is never replaced by an older version.
+pub fn check_change(change: &Change) -> Result<(), String> {
+    check_versions::<Node>(change)?;
+    check_versions::<Service>(change)?;
+    check_versions::<Task>(change)
+}
+
+fn check_versions<T: Object>(change: &Change) -> Result<(), String> {
+    let version =
+        |object: &T| object.meta().and_then(|meta| meta.version).unwrap_or_default().index;
+    for (old, new) in change.of::<T>().filter_map(|(old, new)| old.zip(new)) {
+        let (id, was, is) = (new.id(), version(old), version(new));
+        if is < was {
+            return Err(format!("{} {id} went back from version {was} to {is}", T::KIND));
+        }
+    }
+    Ok(())
+}
 
 pub fn check(world: &World, ledger: &Ledger) -> Result<(), String> {
     let tables = world.committed().ok_or("there is no state")?;

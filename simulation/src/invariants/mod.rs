@@ -16,6 +16,9 @@ mod secrets;
 mod slots;
 mod stops;
 
+use std::collections::BTreeSet;
+
+use skep_proto::swarmkit::Task;
 use skep_store::View;
 
 use self::change::Change;
@@ -25,6 +28,7 @@ use crate::{Violation, operator::ledger::Ledger, world::World};
 pub struct Invariants {
     /// The last state that was checked, and the number of restores before it.
     checked: Option<(View, u32)>,
+    restored_tasks: BTreeSet<String>,
 
     liveness: liveness::Liveness,
     quorum_margin: quorum_margin::QuorumMargin,
@@ -43,10 +47,10 @@ impl Invariants {
         if let Some(new) = world.committed() {
             match self.checked.replace((new.clone(), world.restores())) {
                 Some((_, restores)) if restores != world.restores() => {
-                    self.slots.restored(new);
+                    self.restored_tasks.extend(new.all::<Task>().map(|task| task.id.clone()));
                 }
                 Some((old, _)) if old.version() != new.version() => {
-                    self.check_change(&Change { world, old: &old, new })?;
+                    self.check_change(world, &old, new)?;
                 }
                 _ => {}
             }
@@ -55,13 +59,15 @@ impl Invariants {
         named("quorum_margin", self.quorum_margin.check(world))
     }
 
-    fn check_change(&mut self, change: &Change) -> Result<(), Violation> {
+    fn check_change(&mut self, world: &World, old: &View, new: &View) -> Result<(), Violation> {
+        let change = &Change { world, old, new, restored: &self.restored_tasks };
         change.record();
         self.secrets.observe(change);
+        named("durability", durability::check_change(change))?;
         named("liveness", self.liveness.check(change))?;
         named("slots", self.slots.check(change))?;
         named("stops", stops::check(change))?;
-        named("addresses", addresses::check(change.new))?;
+        named("addresses", addresses::check(change))?;
         named("placement", placement::check(change))?;
         named("jobs", jobs::check(change))
     }

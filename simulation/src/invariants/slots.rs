@@ -7,23 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use skep_objects::{node::is_lost, task::is_wanted};
 use skep_proto::swarmkit::{Node, Service, Task, TaskState, update_config::UpdateOrder};
 
-use skep_store::Tables;
-
 use super::change::{Change, state, task_name};
 
 #[derive(Default)]
 pub struct Slots {
     /// Tasks whose node was down, silent or removed at some time.
     given_up: BTreeSet<String>,
-    /// Tasks of a backup, whose states may be outdated.
-    restored: BTreeSet<String>,
 }
 
 impl Slots {
-    pub fn restored(&mut self, tables: &Tables) {
-        self.restored.extend(tables.all::<Task>().map(|task| task.id.clone()));
-    }
-
     pub fn check(&mut self, change: &Change) -> Result<(), String> {
         let mut slots: BTreeMap<(&str, u64, &str), Vec<&Task>> = BTreeMap::new();
         for task in change.new.all::<Task>().filter(|task| !task.node_id.is_empty()) {
@@ -32,7 +24,7 @@ impl Slots {
             }
             let has_started = (TaskState::Starting..=TaskState::Running).contains(&state(task));
             let counts = is_wanted(task) || !self.given_up.contains(&task.id);
-            if has_started && counts && !self.restored.contains(&task.id) {
+            if has_started && counts && !change.restored.contains(&task.id) {
                 // The slots of a global service are its nodes.
                 let node = if task.slot == 0 { &*task.node_id } else { "" };
                 slots.entry((&task.service_id, task.slot, node)).or_default().push(task);

@@ -30,12 +30,22 @@ pub fn check(change: &Change) -> Result<(), String> {
                 || !is_wanted(new) && state(new) <= TaskState::Running
         });
         if is_stopped
+            && !may_have_been_down(change, task)
             && ![change.old, change.new].iter().any(|tables| has_reason(tables, change.old, task))
         {
             return Err(format!("{} is stopped without a reason", describe_task(change.new, task)));
         }
     }
     Ok(())
+}
+
+/// A node can be marked as down and as ready within one step, when both writes have waited for a disk. It is then the same
+/// but for its version.
+fn may_have_been_down(change: &Change, task: &Task) -> bool {
+    let mut written = change.of::<Node>().filter_map(|(old, new)| old.zip(new));
+    written.any(|(old, new)| {
+        new.id == task.node_id && *new == Node { meta: new.meta.clone(), ..old.clone() }
+    })
 }
 
 fn has_reason(tables: &Tables, before: &Tables, task: &Task) -> bool {

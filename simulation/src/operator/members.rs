@@ -46,6 +46,8 @@ pub struct Members {
     known_nodes: BTreeSet<String>,
     /// Nodes whose disk was wiped.
     wiped_nodes: BTreeSet<String>,
+    /// Nodes that were away meanwhile may not know the first daemon as a manager.
+    has_wiped_first: bool,
     /// Until then, a role change may still be on its way to the leader.
     role_change_ends: Duration,
     backup: Arc<Mutex<Option<Backup>>>,
@@ -61,6 +63,7 @@ impl Members {
                 .collect(),
             known_nodes: BTreeSet::new(),
             wiped_nodes: BTreeSet::new(),
+            has_wiped_first: false,
             role_change_ends: Duration::ZERO,
             backup: Arc::default(),
         }
@@ -149,6 +152,9 @@ impl Members {
             .skip(1)
             .filter_map(|machine| tables.get_text::<Node>(&machine.node_id()?));
         let node = nodes.filter(|node| desired_role(node) != role).choose(rng)?;
+        if role == NodeRole::Worker && self.has_wiped_first && !is_first_known(world) {
+            return None;
+        }
         self.role_change_ends = world.now() + CALL_TIMEOUT;
         Some(Call::update_node(&format!("set role {role:?}"), node, |spec| {
             spec.set_desired_role(role)
@@ -182,6 +188,7 @@ impl Members {
         let machine = world.daemons().choose(rng)?;
         self.wiped_nodes.insert(machine.node_id()?);
         timeline::record("operator", format_args!("reinstall {}", machine.host.name));
+        self.has_wiped_first |= machine.host.id == 0;
         world.reinstall(machine.host.id);
         Some(())
     }
@@ -217,6 +224,12 @@ impl Members {
         });
         Some(())
     }
+}
+
+/// Whether all nodes know the first daemon as a manager. One that knows only former managers cannot return by itself.
+fn is_first_known(world: &World) -> bool {
+    let mut others = world.machines.iter().skip(1).filter(|machine| !machine.is_lost);
+    others.all(|machine| machine.known_managers().is_some_and(|all| all.contains(&manager_addr(0))))
 }
 
 /// Runs a command on a machine, and records its result.

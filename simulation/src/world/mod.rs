@@ -74,6 +74,15 @@ impl Machine {
         self.is_started && !self.host.is_stalled
     }
 
+    /// The addresses of the managers that its node knows, while it runs one.
+    pub fn known_managers(&self) -> Option<Vec<String>> {
+        if let Some(worker) = self.worker() {
+            return Some(worker.known_managers());
+        }
+        let managers = self.daemon()?.node()?.known_managers();
+        Some(managers.into_iter().map(|manager| manager.addr).collect())
+    }
+
     /// The ID of its node, while it runs one.
     pub fn node_id(&self) -> Option<String> {
         match self.worker() {

@@ -4,20 +4,26 @@ use std::{
     fs,
     io::{self, Write as _},
     num::NonZeroUsize,
-    path::PathBuf,
+    os::unix::process::CommandExt as _,
+    path::{Path, PathBuf},
     process::{Command, ExitCode, Stdio},
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
     thread,
     time::Duration,
 };
 
 use anyhow::Context as _;
-use clap::Parser;
+use clap::{Parser, value_parser};
 use mad_turmoil_rand::{SeedableRng as _, rngs::StdRng};
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 use skep_simulation::{Plan, timeline};
 use tempfile::TempDir;
+use tokio::signal::unix::{SignalKind, signal};
+use tracing_subscriber::filter::Targets;
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -25,30 +31,36 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// Real time after which a seed counts as hung. One takes seconds, also without optimizations.
 const SEED_TIMEOUT: Duration = Duration::from_secs(300);
 
+const BATCH_OPTIONS: [&str; 5] = ["first", "seeds", "twice", "cpu_time", "jobs"];
+
 /// Run the whole control plane in virtual time, with a random operator and random faults
 #[derive(Parser)]
 struct Options {
     /// Run one seed and print its timeline
-    #[arg(long, conflicts_with_all = ["first", "seeds", "twice", "cpu_time", "jobs"])]
+    #[arg(long, conflicts_with_all = BATCH_OPTIONS)]
     seed: Option<u64>,
     /// Print only the result of --seed
-    #[arg(long, requires = "seed")]
+    #[arg(long, requires = "seed", conflicts_with_all = BATCH_OPTIONS)]
     quiet: bool,
     /// Log filter of the timeline, as in RUST_LOG
     #[arg(long, value_name = "FILTER", default_value = "info", requires = "seed")]
-    log: String,
+    #[arg(conflicts_with_all = BATCH_OPTIONS)]
+    log: Targets,
+    /// Folder for the files of --seed
+    #[arg(long, hide = true)]
+    folder: Option<PathBuf>,
     /// First seed to run
     #[arg(long, default_value_t = 0)]
     first: u64,
     /// Number of seeds to run
-    #[arg(long, default_value_t = 100)]
+    #[arg(long, default_value_t = 100, value_parser = value_parser!(u64).range(1..))]
     seeds: u64,
     /// Run each seed twice, and fail if the timelines differ
     #[arg(long)]
     twice: bool,
     /// Start no more seeds once they have used this many seconds of CPU time
-    #[arg(long, value_name = "SECONDS")]
-    cpu_time: Option<f64>,
+    #[arg(long, value_name = "SECONDS", value_parser = value_parser!(u32).range(1..))]
+    cpu_time: Option<u32>,
     /// Seeds at a time [default: the number of cores]
     #[arg(long)]
     jobs: Option<NonZeroUsize>,
@@ -68,16 +80,14 @@ fn main() -> anyhow::Result<ExitCode> {
 
 /// A seed needs a new process: hash keys, thread-local generators and tokio's counters are set up once.
 fn run_seed(seed: u64, options: &Options) -> anyhow::Result<bool> {
+    // First, because finding a free name may take random bytes.
+    let folder = options.folder.as_ref().map_or_else(scratch_folder, TempDir::new_in)?;
     // From here on, the C library's random bytes come from the seed, and its monotonic clock is tokio's.
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
     let _clocks = mad_turmoil::time::SimClocksGuard::init();
-    // Syncs cost nothing in memory.
-    let name = format!("skep-sim-{}-", std::process::id());
-    let folder =
-        TempDir::with_prefix_in(&name, "/dev/shm").or_else(|_| TempDir::with_prefix(&name))?;
     // Paths in the timeline are relative, and so the same in each run.
     std::env::set_current_dir(&folder)?;
-    timeline::start(&options.log, !options.quiet)?;
+    timeline::start(options.log.clone(), !options.quiet)?;
     abort_if_hung(folder.path().to_owned());
 
     let is_reference = options.reference_size;
@@ -97,6 +107,11 @@ fn run_seed(seed: u64, options: &Options) -> anyhow::Result<bool> {
     // A reader such as `head` may have gone.
     let _ = writeln!(io::stdout(), "{outcome}");
     Ok(outcome.violation.is_none())
+}
+
+/// Syncs cost nothing in memory.
+fn scratch_folder() -> io::Result<TempDir> {
+    TempDir::with_prefix_in("skep-sim-", "/dev/shm").or_else(|_| TempDir::with_prefix("skep-sim-"))
 }
 
 fn abort_if_hung(folder: PathBuf) {
@@ -143,9 +158,11 @@ impl Outcome {
     }
 
     /// Runs a seed in a new process.
-    fn of(seed: u64, options: &Options) -> anyhow::Result<Outcome> {
+    fn of(seed: u64, options: &Options, folder: &Path) -> anyhow::Result<Outcome> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["--quiet", "--seed", &seed.to_string()]).stdin(Stdio::null());
+        // In a group of its own, Ctrl-C lets it finish.
+        command.arg("--folder").arg(folder).process_group(0);
         command.args(options.reference_size.then_some("--reference-size"));
         let output = command.output().context("cannot start a process for a seed")?;
         Ok(Outcome::parse(&String::from_utf8_lossy(&output.stdout)).unwrap_or_else(|| {
@@ -166,15 +183,16 @@ struct Totals {
 
 fn run_seeds(options: &Options) -> anyhow::Result<bool> {
     let (taken, totals) = (AtomicU64::new(0), Mutex::new(Totals::default()));
+    let (folder, is_interrupted) = (scratch_folder()?, catch_interrupt()?);
     let work = || -> anyhow::Result<()> {
         loop {
             let number = taken.fetch_add(1, Relaxed);
             let is_out_of_time =
-                options.cpu_time.is_some_and(|limit| totals.lock().cpu_seconds >= limit);
-            if number >= options.seeds || is_out_of_time {
+                options.cpu_time.is_some_and(|limit| totals.lock().cpu_seconds >= f64::from(limit));
+            if number >= options.seeds || is_out_of_time || is_interrupted.load(Relaxed) {
                 return Ok(());
             }
-            check(options.first.wrapping_add(number), options, &totals)?;
+            check(options.first.wrapping_add(number), options, folder.path(), &totals)?;
         }
     };
     let jobs = options.jobs.or(thread::available_parallelism().ok()).map_or(1, NonZeroUsize::get);
@@ -187,13 +205,29 @@ fn run_seeds(options: &Options) -> anyhow::Result<bool> {
         "{seeds} seeds, {failed} failed; {simulated_seconds:.0} s simulated in {cpu_seconds:.0} s of CPU time, {:.0} times real time",
         simulated_seconds / cpu_seconds
     );
+    anyhow::ensure!(!is_interrupted.load(Relaxed), "interrupted before all seeds had run");
     Ok(failed == 0)
 }
 
-fn check(seed: u64, options: &Options, totals: &Mutex<Totals>) -> anyhow::Result<()> {
-    let mut outcomes = vec![Outcome::of(seed, options)?];
+/// A flag that Ctrl-C sets.
+fn catch_interrupt() -> io::Result<Arc<AtomicBool>> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    let mut interrupts = runtime.block_on(async { signal(SignalKind::interrupt()) })?;
+    let is_interrupted = Arc::new(AtomicBool::new(false));
+    let flag = is_interrupted.clone();
+    thread::spawn(move || flag.store(runtime.block_on(interrupts.recv()).is_some(), Relaxed));
+    Ok(is_interrupted)
+}
+
+fn check(
+    seed: u64,
+    options: &Options,
+    folder: &Path,
+    totals: &Mutex<Totals>,
+) -> anyhow::Result<()> {
+    let mut outcomes = vec![Outcome::of(seed, options, folder)?];
     if options.twice {
-        outcomes.push(Outcome::of(seed, options)?);
+        outcomes.push(Outcome::of(seed, options, folder)?);
     }
     let differs = outcomes.iter().any(|outcome| outcome.fingerprint != outcomes[0].fingerprint);
     let failure = match differs {

@@ -32,15 +32,11 @@ struct Timeline {
 static TIMELINE: LazyLock<Mutex<Timeline>> = LazyLock::new(Mutex::default);
 
 /// Collects the log events and panics of this process.
-pub fn start(filter: &str, is_printed: bool) -> anyhow::Result<()> {
+pub fn start(filter: Targets, is_printed: bool) -> anyhow::Result<()> {
     TIMELINE.lock().is_printed = is_printed;
     // Spans create hash maps. That changes the keys of all later ones, and so the history would depend on the filter.
     let events = filter_fn(|metadata| metadata.is_event());
-    tracing_subscriber::registry()
-        .with(LogEvents)
-        .with(filter.parse::<Targets>()?)
-        .with(events)
-        .try_init()?;
+    tracing_subscriber::registry().with(LogEvents).with(filter).with(events).try_init()?;
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         print(panic);

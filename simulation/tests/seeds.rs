@@ -31,3 +31,11 @@ fn a_seed_has_one_timeline_whatever_is_logged() {
             .contains("2 seeds, 0 failed")
     );
 }
+
+#[test]
+fn a_run_that_would_check_nothing_or_ignore_an_option_is_refused() {
+    for args in ["--seeds 0", "--cpu-time 0", "--seeds 1 --log debug", "--seed 1 --log skep=loud"] {
+        let output = Command::new(env!("CARGO_BIN_EXE_skep-sim")).args(args.split(' ')).output();
+        assert_eq!(output.unwrap().status.code(), Some(2), "{args}");
+    }
+}

@@ -44,7 +44,7 @@ pub fn check(change: &Change) -> Result<(), String> {
 fn may_have_been_down(change: &Change, task: &Task) -> bool {
     let mut written = change.of::<Node>().filter_map(|(old, new)| old.zip(new));
     written.any(|(old, new)| {
-        new.id == task.node_id && *new == Node { meta: new.meta.clone(), ..old.clone() }
+        new.id == task.node_id && *new == Node { meta: new.meta, ..old.clone() }
     })
 }
 

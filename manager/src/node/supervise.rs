@@ -16,8 +16,6 @@ use skep_ca::{
     enroll::{self, EnrollError, Managers},
     renewal::{self, Renewals},
 };
-use skep_objects::node::desired_role;
-use skep_proto::swarmkit::NodeRole;
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, transport::Channel};
@@ -175,7 +173,7 @@ impl Supervisor {
         });
         let stop = stop.child_token();
         let exit = {
-            let following = self.follow_role(first, &*managers, &renewals, session.clone(), &stop);
+            let following = self.follow_role(first, &*managers, &renewals, &stop);
             tokio::pin!(following);
             let removed = async {
                 tokio::select! {
@@ -211,7 +209,6 @@ impl Supervisor {
         first: Option<ManagerTask>,
         managers: &dyn Managers,
         renewals: &Renewals,
-        session: watch::Receiver<AgentState>,
         stop: &CancellationToken,
     ) -> NodeExit {
         // A manager's certificate without a running manager: its first start found no log.
@@ -297,16 +294,8 @@ impl Supervisor {
                     if let Err(error) = self.archive().await {
                         return NodeExit::Failed { error: error.to_string() };
                     }
-                    tokio::select! {
-                        biased;
-                        removed = self.await_worker_role(managers, renewals, stop) => {
-                            if let Some(reason) = removed {
-                                return NodeExit::Removed { reason };
-                            }
-                        }
-                        () = promoted_again(session.clone()) => {
-                            info!("this node is a manager again; joining the raft group");
-                        }
+                    if let Some(reason) = self.await_worker_role(managers, renewals, stop).await {
+                        return NodeExit::Removed { reason };
                     }
                 }
             }
@@ -516,21 +505,6 @@ async fn role_becomes(security: &SecurityConfig, role: Role) {
         if changes.changed().await.is_err() {
             std::future::pending::<()>().await;
         }
-    }
-}
-
-/// Resolves when a later session says that the node is to be a manager. The current one may have begun before its demotion.
-async fn promoted_again(mut session: watch::Receiver<AgentState>) {
-    let current = session.borrow().session_id.clone();
-    let is_promoted = |state: &AgentState| {
-        state.session_id.is_some()
-            && state.session_id != current
-            && state.node.as_ref().is_some_and(|node| {
-                node.role() == NodeRole::Manager && desired_role(node) == NodeRole::Manager
-            })
-    };
-    if session.wait_for(is_promoted).await.is_err() {
-        std::future::pending::<()>().await;
     }
 }
 

@@ -59,22 +59,3 @@ async fn after_many_role_changes_a_node_has_the_last_requested_role() {
     keeper.wait_until_ready(3, 3).await.unwrap();
     assert_eq!(names(changing).await, written);
 }
-
-/// It still has the certificate of a manager, and gets no other.
-#[tokio::test]
-async fn a_manager_that_was_demoted_and_promoted_while_down_joins_without_waiting_for_a_timeout() {
-    let mut cluster = cluster(3).await;
-    let leader = cluster.leader().await.unwrap();
-    let changing = (leader + 1) % 3;
-    let node_id = cluster.managers[changing].status().await.unwrap().node_id;
-    cluster.managers[changing].kill();
-    let keeper = &cluster.managers[leader];
-    set_role(keeper, &node_id, NodeRole::Worker).await;
-    let gone = |group: &GetRaftStatusResponse| member(group, &node_id).is_none();
-    wait_for_group(keeper, "the node to leave the group", gone).await;
-    set_role(keeper, &node_id, NodeRole::Manager).await;
-    cluster.managers[changing].restart().await.unwrap();
-    cluster.managers[leader].wait_until_ready(3, 3).await.unwrap();
-    let log = cluster.managers[changing].log();
-    assert!(!log.contains("still has a manager certificate"), "{log}");
-}

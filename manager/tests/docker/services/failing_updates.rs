@@ -153,13 +153,10 @@ fn containers(scene: &Scene, service: &str) -> BTreeSet<String> {
     on_each.flatten().collect()
 }
 
-/// One slot at a time, monitored long enough for a failure to appear.
+/// One slot at a time, monitored long enough for a busy engine to report a failure. That ends the wait.
 fn one_by_one(action: FailureAction) -> UpdateConfig {
-    UpdateConfig {
-        parallelism: 1,
-        delay: Some(prost_types::Duration { seconds: 3, nanos: 0 }),
-        ..quick(action)
-    }
+    let long = Some(prost_types::Duration { seconds: 60, nanos: 0 });
+    UpdateConfig { parallelism: 1, delay: long, monitor: long, ..quick(action) }
 }
 
 /// All slots at once.

@@ -43,9 +43,8 @@ pub fn check(change: &Change) -> Result<(), String> {
 /// but for its version.
 fn may_have_been_down(change: &Change, task: &Task) -> bool {
     let mut written = change.of::<Node>().filter_map(|(old, new)| old.zip(new));
-    written.any(|(old, new)| {
-        new.id == task.node_id && *new == Node { meta: new.meta, ..old.clone() }
-    })
+    written
+        .any(|(old, new)| new.id == task.node_id && *new == Node { meta: new.meta, ..old.clone() })
 }
 
 fn has_reason(tables: &Tables, before: &Tables, task: &Task) -> bool {

@@ -22,6 +22,7 @@ mod raft_admin;
 mod raft_group_handle;
 mod raft_thread;
 mod remote;
+mod removal;
 mod restore;
 mod run;
 mod services;

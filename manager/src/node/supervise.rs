@@ -9,16 +9,15 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use skep_agent::{Agent, AgentState, Remotes};
-use skep_api::removed::{self, NODE_REMOVED};
+use skep_agent::{Agent, Remotes};
 use skep_ca::{
     Clock, Credentials, KeyFile, Role, RootCa, SecurityConfig, connect,
-    enroll::{self, EnrollError, Managers},
+    enroll::{self, Managers},
     renewal::{self, Renewals},
 };
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
-use tonic::{Code, transport::Channel};
+use tonic::transport::Channel;
 use tracing::{error, info, warn};
 
 use super::{
@@ -29,6 +28,7 @@ use super::{
     manager::{ManagerConfig, ManagerExit, ManagerStart, ManagerTask},
     port::PortBinder,
     remote::Remote,
+    removal::{removal_reason, removed_from_cluster},
 };
 use crate::config::Config;
 
@@ -42,8 +42,6 @@ const LOST_LOG: &str = "this manager's log lacks what it has acknowledged, as af
      it joins the raft group anew under another raft id, which needs a majority of the other managers";
 /// Pause before the CA is asked again whether the node was removed, when other managers say so and it did not confirm it.
 const REMOVAL_CHECK_PAUSE: Duration = Duration::from_secs(5);
-/// The words by which the CA refuses a request that proves nothing (SwarmKit's text).
-const NEEDS_TOKEN: &str = "A valid join token is necessary to join this cluster";
 
 /// The parts of a node.
 pub struct Parts {
@@ -506,50 +504,6 @@ async fn role_becomes(security: &SecurityConfig, role: Role) {
             std::future::pending::<()>().await;
         }
     }
-}
-
-/// Resolves when a manager refuses this node's session because it was removed, and the CA confirms it.
-async fn removed_from_cluster(
-    mut session: watch::Receiver<AgentState>,
-    managers: &dyn Managers,
-    security: &SecurityConfig,
-) -> String {
-    loop {
-        let refused = |state: &AgentState| {
-            state.last_error.as_ref().is_some_and(|error| error.contains(NODE_REMOVED))
-        };
-        if session.wait_for(refused).await.is_err() {
-            return std::future::pending().await;
-        }
-        if let Some(reason) = removal_reason(managers, security).await {
-            return reason;
-        }
-        if session.changed().await.is_err() {
-            return std::future::pending().await;
-        }
-    }
-}
-
-/// Asks the CA, over verified TLS, whether the cluster still has this node. Returns the reason if not.
-///
-/// Only the leader answers, from what is committed, so it does not matter whether the manager that is asked is behind. And
-/// a certificate that has expired gets no answer: its connection fails.
-async fn removal_reason(managers: &dyn Managers, security: &SecurityConfig) -> Option<String> {
-    let gone = match enroll::renew(managers, security, true).await {
-        Err(EnrollError::Refused(status)) => {
-            let text = status.message();
-            match status.code() {
-                Code::NotFound => text.contains("not found when attempting to renew"),
-                // The CA treats a removed node as an unknown one, and asks for a token.
-                Code::InvalidArgument => text.contains(NEEDS_TOKEN),
-                _ => removed::is_node_refusal(&status),
-            }
-        }
-        Err(EnrollError::Removed(_)) => true,
-        // An unused certificate is harmless: the next renewal replaces it.
-        Ok(_) | Err(_) => false,
-    };
-    gone.then(|| format!("node {} {NODE_REMOVED}", security.identity().node_id))
 }
 
 impl Node {

@@ -56,6 +56,7 @@ const TABLE: &[(&str, Exposure, Exposure)] = &[
     ("skep.v1.RaftStream", Here, Absent),
     ("skep.v1.Moves", Here, Leader),
     ("skep.v1.Networks", Here, Leader),
+    ("skep.v1.Workloads", Here, Leader),
     ("skep.v1.Pairing", Leader, Leader),
     ("skep.v1.Backups", Absent, Here),
     ("skep.v1.Restore", Absent, Here),
@@ -86,6 +87,8 @@ const REPEATABLE: &[&str] = &[
     "/skep.v1.Scheduling/Explain",
     "/skep.v1.Scheduling/Plan",
     "/skep.v1.Sessions/Heartbeats",
+    "/skep.v1.Workloads/ListRevisions",
+    "/skep.v1.Workloads/ListRuns",
 ];
 
 /// Unary methods that the leader answers from memory. They write nothing that could be refused because it does not lead any

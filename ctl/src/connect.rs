@@ -12,6 +12,7 @@ use skep_proto::{
         diagnosis_client::DiagnosisClient, moves_client::MovesClient,
         networks_client::NetworksClient, raft_admin_client::RaftAdminClient,
         restore_client::RestoreClient, scheduling_client::SchedulingClient,
+        workloads_client::WorkloadsClient,
     },
     swarmkit::{control_client::ControlClient, watch_client::WatchClient},
 };
@@ -174,6 +175,11 @@ impl Connection {
     /// Tasks that move to other nodes.
     pub fn moves(&self) -> MovesClient<Channel> {
         MovesClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
+    }
+
+    /// Sticky slots, canaries, revisions and scheduled jobs.
+    pub fn workloads(&self) -> WorkloadsClient<Channel> {
+        WorkloadsClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
     /// Who uses networks, and whether what was given out agrees.

@@ -37,6 +37,7 @@ const ALL: &[Asset] = assets! {
     "pages.js"
     "pages/events.js"
     "pages/explanation.js"
+    "pages/history.js"
     "pages/logs.js"
     "pages/managers.js"
     "pages/networks.js"

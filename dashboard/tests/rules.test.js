@@ -42,6 +42,7 @@ const SERVICE = {
   version: 2,
   previous_version: 1,
   has_previous: true,
+  scheduled: false,
   has_health_check: true,
   cpu: 0,
   memory: 0,

@@ -2,7 +2,7 @@
 
 /** @import {Named, Network, Service, SwarmNode} from './types.js' */
 
-import { quorum } from './health.js';
+import { canaryStep, isScheduled, quorum, serviceHealth } from './health.js';
 import { connection } from './live.js';
 import { access } from './session.js';
 import { swarm } from './swarm.js';
@@ -39,7 +39,22 @@ export function serviceActions(service) {
   if (!takesChanges()) return [];
   const name = serviceCalled(service);
   /** @type {Action[]} */
-  const actions = [];
+  const actions = canaryStep(service) ? canaryActions('service', name, service.name) : [];
+  if (isScheduled(service)) {
+    actions.push({
+      name: 'Run now',
+      title: `Run ${service.name} now`,
+      words: () => ['service', 'run', '--detach', name],
+    });
+  }
+  if (serviceHealth(service).current.some((task) => !task.node && task.message?.includes('has its data'))) {
+    actions.push({
+      name: 'Release',
+      title: `Release the waiting slots of ${service.name}`,
+      destroys: 'Its waiting tasks start on other nodes, without their data.',
+      words: () => ['service', 'release', name],
+    });
+  }
   if (service.mode === 'replicated') {
     actions.push({
       name: 'Scale',
@@ -83,6 +98,40 @@ export function serviceActions(service) {
     words: () => ['service', 'rm', name],
   });
   return actions;
+}
+
+/**
+ * @param {'service' | 'stack'} kind
+ * @param {string} name for the command
+ * @param {string} shown
+ * @returns {Action[]}
+ */
+const canaryActions = (kind, name, shown) => [
+  {
+    name: 'Promote',
+    title: `Promote the canaries of ${shown}`,
+    note: 'The update continues with its next step, or with all tasks.',
+    words: () => [kind, 'promote', '--detach', name],
+  },
+  {
+    name: 'Abort',
+    title: `Abort the canaries of ${shown}`,
+    note: 'They return to the stable settings at once.',
+    words: () => [kind, 'abort', '--detach', name],
+  },
+];
+
+/** @param {Service} service @param {number} number @returns {Action[]} */
+export function revisionActions(service, number) {
+  if (!takesChanges()) return [];
+  return [
+    {
+      name: 'Roll back to it',
+      title: `Roll ${service.name} back to revision ${number}`,
+      note: 'It gets the settings of that revision, and keeps its number of replicas.',
+      words: () => ['service', 'rollback', '--detach', `--to=${number}`, serviceCalled(service)],
+    },
+  ];
 }
 
 /** @param {SwarmNode} node @returns {Action[]} */
@@ -186,7 +235,11 @@ export function networkActions(network) {
 /** @param {string} name @returns {Action[]} */
 export function stackActions(name) {
   if (!takesChanges() || !/^[A-Za-z0-9][A-Za-z0-9_.-]*$/.test(name)) return [];
+  const hasCanaries = [...swarm.tables.service.values()].some(
+    (service) => service.stack === name && canaryStep(service),
+  );
   return [
+    ...(hasCanaries ? canaryActions('stack', name, `stack ${name}`) : []),
     {
       name: 'Roll back',
       title: `Roll stack ${name} back`,

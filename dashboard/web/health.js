@@ -30,6 +30,13 @@ function isOnLostNode(task) {
 
 const isJob = (/** @type {Service} */ service) => service.mode.endsWith('job');
 
+/** Whether it runs on a schedule. @param {Service} service */
+export const isScheduled = (service) => service.scheduled;
+
+/** The message of a canary step that starts or holds; empty without one. @param {Service} service */
+export const canaryStep = (service) =>
+  service.update?.message.startsWith('canary step ') ? service.update.message : '';
+
 /** What failed in the last hour, by service. */
 export const failuresByService = computed((tables) => {
   /** @type {Map<string, Failures>} */
@@ -87,6 +94,8 @@ function healthOf(service) {
   const why = stuck?.message || (isFailing ? (failures.last.error ?? '') : '');
 
   const update = service.update?.state ?? '';
+  if (canaryStep(service) && !stuck) return health('busy', 'canary update', canaryStep(service));
+  if (isScheduled(service) && !current.length) return health('off', 'scheduled');
   if (update.endsWith('paused'))
     return health('bad', update === 'paused' ? 'update paused' : 'rollback paused', service.update?.message);
   if (isJob(service)) {

@@ -15,7 +15,7 @@
  * @typedef {{state: string, message: string, started: number, completed: number}} Update
  *
  * @typedef {Named & {mode: string, replicas: number | null, image: string, version: number, previous_version: number,
- *   has_previous: boolean, has_health_check: boolean, has_local_data: boolean,
+ *   has_previous: boolean, scheduled: boolean, has_health_check: boolean, has_local_data: boolean,
  * cpu: number, memory: number, constraints: string[],
  *   networks: string[], secrets: string[], configs: string[], ports: Port[], update: Update | null}} Service
  *

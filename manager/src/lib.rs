@@ -42,3 +42,4 @@ pub mod socket_mounts;
 pub mod systemd;
 pub mod unused_options;
 pub mod watch;
+mod workloads;

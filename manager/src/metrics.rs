@@ -195,6 +195,7 @@ fn register_manager(
 ) {
     raft(registry, status);
     objects(registry, tables);
+    crate::workloads::register_metrics(registry, tables);
     if let Some(Ok(end)) = skep_objects::cluster::get(tables).map(|cluster| root_end(cluster)) {
         let seconds = end.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         gauge(

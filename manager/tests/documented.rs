@@ -32,6 +32,7 @@ fn metric_names(text: &str) -> BTreeSet<String> {
         "skep_log_",
         "skep_raft_",
         "skep_root_",
+        "skep_service_",
         "skep_node_",
         "swarm_dispatcher_",
         "swarm_manager",
@@ -116,7 +117,8 @@ async fn every_served_metric_is_documented() {
     let undocumented: Vec<_> = served.difference(&documented).collect();
     assert!(undocumented.is_empty(), "docs/metrics.md does not explain {undocumented:?}");
     // Without tasks there is no line for them; the suffix of an info metric is added when it is written.
-    let code = include_str!("../src/metrics.rs");
+    let code =
+        concat!(include_str!("../src/metrics.rs"), include_str!("../src/workloads/metrics.rs"));
     let stale: Vec<_> = documented
         .difference(&served)
         .filter(|name| !code.contains(&format!("\"{}\"", name.trim_end_matches("_info"))))

@@ -6,12 +6,15 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
+pub mod canary;
 pub mod codec;
 pub mod dead_managers;
 mod deprecated;
 pub mod expiring_body;
 pub mod ids;
 pub mod interned;
+mod job_run;
+pub mod leaving;
 pub mod local_data;
 pub mod log_notice;
 pub mod lost_nodes;
@@ -21,6 +24,7 @@ pub mod network_status;
 pub mod pairing;
 mod redacted;
 pub mod role_constraint;
+pub mod sticky;
 pub mod summary;
 
 pub use deprecated::*;

@@ -1,6 +1,6 @@
 //! Data that a task keeps on its node, and that stays there when the task moves.
 
-use crate::swarmkit::{Mount, Service, TaskSpec, mount::Type, task_spec::Runtime};
+use crate::swarmkit::{Mount, Service, ServiceSpec, TaskSpec, mount::Type, task_spec::Runtime};
 
 /// Label of a service whose tasks may be rebalanced although they have local data. The only value is [`DISPOSABLE`].
 pub const LOCAL_DATA_LABEL: &str = "skep.local-data";
@@ -18,7 +18,11 @@ pub fn local_data(spec: &TaskSpec) -> Vec<String> {
 
 /// Whether the tasks of a service have local data that it needs.
 pub fn needs_local_data(service: &Service) -> bool {
-    let Some(spec) = &service.spec else { return false };
+    service.spec.as_ref().is_some_and(spec_needs_local_data)
+}
+
+/// Whether the tasks of a service with this spec have local data that it needs.
+pub fn spec_needs_local_data(spec: &ServiceSpec) -> bool {
     let label = spec.annotations.as_ref().and_then(|own| own.labels.get(LOCAL_DATA_LABEL));
     label.is_none_or(|value| value.trim() != DISPOSABLE)
         && spec.task.as_ref().is_some_and(|task| !local_data(task).is_empty())

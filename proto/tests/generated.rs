@@ -41,6 +41,7 @@ const SOURCES: &[&str] = &[
     "skep/v1/sessions.proto",
     "skep/v1/settings.proto",
     "skep/v1/summaries.proto",
+    "skep/v1/workloads.proto",
 ];
 
 /// What is committed of the result.

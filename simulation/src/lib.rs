@@ -40,12 +40,10 @@ struct Simulation {
 /// Runs one history in the current folder. The error names the first violated invariant.
 pub fn run(plan: Plan) -> Result<(), String> {
     timeline::record("plan", format_args!("{plan:?}"));
-    let mut simulation = Simulation {
-        world: World::new(&plan),
-        faults: Faults::new(&plan),
-        operator: Operator::new(&plan),
-        invariants: Invariants::default(),
-    };
+    let operator = Operator::new(&plan);
+    let invariants = Invariants::new(operator.shared_ledger());
+    let mut simulation =
+        Simulation { world: World::new(&plan), faults: Faults::new(&plan), operator, invariants };
     let result = simulation.run_phases(&plan);
     if let Err(violation) = &result {
         timeline::record("violation", violation);

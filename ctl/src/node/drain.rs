@@ -79,7 +79,14 @@ impl Drain {
         }
         let leaving = leaving_tasks(&session.connection, &nodes).await?;
         if self.dry_run {
-            let row = |task: &LeavingTask| json!({ "Task": task.name, "Node": task.node, "Data": task.data.join(", ") });
+            let row = |task: &LeavingTask| {
+                let data = if task.is_sticky {
+                    "none: it waits for the node".to_owned()
+                } else {
+                    task.data.join(", ")
+                };
+                json!({ "Task": task.name, "Node": task.node, "Data": data })
+            };
             return session.output.table(COLUMNS, &leaving.iter().map(row).collect::<Vec<_>>());
         }
         warn_of_data(&leaving);

@@ -1,14 +1,18 @@
 //! What a drain does to the tasks of a node.
 
+use std::collections::HashSet;
+
+use skep_objects::sticky::is_sticky_in;
 use skep_proto::{
     local_data::local_data,
-    swarmkit::{Node, Task, TaskState, list_tasks_request::Filters},
+    swarmkit::{Node, Service, Task, TaskState, list_tasks_request::Filters},
 };
 
 use crate::{
+    cluster::cluster,
     connect::Connection,
     errors::{Failure, one_line},
-    objects::Stored as _,
+    objects::{Selection, Stored as _},
     task::{Names, name, query::list},
 };
 
@@ -18,6 +22,8 @@ pub struct LeavingTask {
     pub node: String,
     /// The local volumes and bind mounts that its replacement will not have.
     pub data: Vec<String>,
+    /// Whether it stops and waits for the node instead.
+    pub is_sticky: bool,
 }
 
 /// The tasks that a drain of these nodes replaces elsewhere.
@@ -33,7 +39,9 @@ pub async fn leaving_tasks(
         return Ok(Vec::new());
     }
     let names = Names::all(connection).await?;
+    let sticky = sticky_services(connection).await?;
     let leaving = |task: &Task| LeavingTask {
+        is_sticky: sticky.contains(&task.service_id),
         name: name(task, &names),
         node: nodes
             .iter()
@@ -47,13 +55,30 @@ pub async fn leaving_tasks(
     Ok(leaving)
 }
 
-/// Warns of each task that leaves data behind.
+/// The IDs of the sticky services.
+async fn sticky_services(connection: &Connection) -> Result<HashSet<String>, Failure> {
+    let cluster = cluster(connection).await?;
+    let services = Service::list(connection, Selection::default())
+        .await
+        .map_err(Failure::call("list services"))?;
+    let is_sticky = |service: &Service| {
+        service.spec.as_ref().is_some_and(|spec| is_sticky_in(|| Some(&cluster), spec))
+    };
+    Ok(services.into_iter().filter(is_sticky).map(|service| service.id).collect())
+}
+
+/// Warns of each task that leaves data behind, or is down until its node is active again.
 pub fn warn_of_data(tasks: &[LeavingTask]) {
-    for LeavingTask { name, node, data } in tasks.iter().filter(|task| !task.data.is_empty()) {
-        let text = format!(
-            "{name} leaves {} behind on {node}; on another node it starts without that data",
-            data.join(" and ")
-        );
+    for LeavingTask { name, node, data, is_sticky } in tasks {
+        let text = match (is_sticky, data.join(" and ").as_str()) {
+            (true, _) => format!(
+                "{name} is sticky: it stops, and waits until {node} is active again or you release it"
+            ),
+            (false, "") => continue,
+            (false, data) => format!(
+                "{name} leaves {data} behind on {node}; on another node it starts without that data"
+            ),
+        };
         eprintln!("Warning: {}", one_line(&text));
     }
 }

@@ -8,6 +8,7 @@ use super::{
     options::{Mode, Options, container_of, of_kind},
     registry::{RegistryOptions, resolve_images},
     wait::{Operation, WaitOptions},
+    warnings,
 };
 use crate::{connect::Connection, errors::Failure, objects::Stored as _, session::Session};
 
@@ -53,6 +54,7 @@ impl Create {
             return dry_run::show(&mut session, None, &spec).await;
         }
         let service = create(&session.connection, &name, spec).await?;
+        warnings::print(&session.connection, &service).await;
         session.output.line(&service.id)?;
         self.wait.wait(&session.connection, &service, Operation::Update).await
     }

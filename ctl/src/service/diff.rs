@@ -18,6 +18,14 @@ pub enum Difference {
 }
 
 impl Difference {
+    /// The path of the field.
+    pub fn field(&self) -> &str {
+        let (Difference::Added { field, .. }
+        | Difference::Removed { field, .. }
+        | Difference::Changed { field, .. }) = self;
+        field
+    }
+
     /// A line: `+ field: new`, `- field: old` or `~ field: old -> new`.
     pub fn line(&self) -> String {
         match self {

@@ -3,6 +3,7 @@
 //! `options` and `lists` turn a command line into a spec, `change` sends it to the managers, `wait` waits until the
 //! service has converged.
 
+pub mod canary;
 pub mod change;
 pub mod create;
 pub mod diff;
@@ -19,10 +20,14 @@ pub mod ports;
 mod pretty;
 mod rebalance;
 pub mod registry;
+mod release;
+mod revisions;
+mod runs;
 #[cfg(test)]
 mod spellings;
 mod update;
 pub mod wait;
+mod warnings;
 
 use clap::Subcommand;
 pub use skep_input::quantities;
@@ -35,18 +40,25 @@ use crate::{
 /// The commands of `skep service`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    Abort(canary::Abort),
     Create(Box<create::Create>),
+    Diff(revisions::Diff),
     Explain(explain::Explain),
+    History(revisions::History),
     Inspect(inspect::Inspection),
     Logs(logs::Logs),
     #[command(alias = "list")]
     Ls(list::List),
+    Promote(canary::Promote),
     Ps(list::Tasks),
     Rebalance(rebalance::Rebalance),
+    Release(release::Release),
     /// Remove services and stop their tasks
     #[command(alias = "remove")]
     Rm(stored::Remove),
     Rollback(update::RollBack),
+    Run(runs::Run),
+    Runs(runs::Runs),
     Scale(update::Scale),
     Update(Box<update::Update>),
 }
@@ -54,15 +66,22 @@ pub enum Command {
 /// Runs a command of `skep service`.
 pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
     match command {
+        Command::Abort(abort) => abort.run(session).await,
         Command::Create(create) => create.run(session).await,
+        Command::Diff(diff) => diff.run(session).await,
+        Command::History(history) => history.run(session).await,
         Command::Inspect(inspect) => inspect.run(session).await,
         Command::Explain(explain) => explain.run(session).await,
         Command::Logs(logs) => logs.run(session).await,
         Command::Ls(list) => list.run(session).await,
+        Command::Promote(promote) => promote.run(session).await,
         Command::Ps(tasks) => tasks.run(session).await,
         Command::Rebalance(rebalance) => rebalance.run(session).await,
+        Command::Release(release) => release.run(session).await,
         Command::Rm(remove) => stored::remove::<Service>(&remove.names, false, session).await,
         Command::Rollback(rollback) => rollback.run(session).await,
+        Command::Run(run) => run.run(session).await,
+        Command::Runs(runs) => runs.run(session).await,
         Command::Scale(scale) => scale.run(session).await,
         Command::Update(update) => update.run(session).await,
     }

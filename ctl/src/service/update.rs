@@ -8,7 +8,9 @@ use super::{
     lists::{ListChanges, Resolved, UpdateLists},
     options::{CommandLine, Options, command_line, container_of},
     registry::{NewImage, RegistryOptions},
+    revisions,
     wait::{Operation, WaitOptions},
+    warnings,
 };
 use crate::{
     connect::Connection, errors::Failure, name_arg::NameArg, resolve::resolve, session::Session,
@@ -63,10 +65,15 @@ pub struct Scale {
     targets: Vec<(String, u64)>,
 }
 
-/// Roll a service back to its previous spec
+/// Roll a service back to its previous spec, or to a revision
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example:\n  skep service rollback --dry-run web")]
+#[command(
+    after_help = "Examples:\n  skep service rollback --dry-run web\n  skep service rollback --to 3 web"
+)]
 pub struct RollBack {
+    /// Number of the revision in 'skep service history'
+    #[arg(long, value_name = "NUMBER")]
+    to: Option<u64>,
     #[command(flatten)]
     wait: WaitOptions,
     #[command(flatten)]
@@ -89,7 +96,7 @@ impl Update {
                 return Err(Failure::Usage(text.into()));
             }
             let Update { wait, dry_run, service, .. } = self;
-            return RollBack { wait, dry_run, service }.run(session).await;
+            return RollBack { to: None, wait, dry_run, service }.run(session).await;
         }
         let image = match &self.image {
             Some(name) if self.registry.is_resolving() => Some(NewImage::look_up(name).await),
@@ -115,6 +122,7 @@ impl Update {
             return dry_run::show(&mut session, Some(&service), &spec).await;
         }
         let service = change(&connection, &self.service, edit).await?;
+        warnings::print(&connection, &service).await;
         session.output.line(&self.service)?;
         self.wait.wait(&connection, &service, Operation::Update).await
     }
@@ -187,6 +195,15 @@ impl Scale {
 impl RollBack {
     /// Brings the previous spec back, prints the service as it was named, and waits until it has converged.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+        if let Some(number) = self.to {
+            let service: Service = resolve(&session.connection, &self.service).await?;
+            if self.dry_run.is_asked() {
+                return revisions::dry_run(&mut session, &service, number).await;
+            }
+            let service = revisions::restore(&session.connection, &service, number).await?;
+            session.output.line(&self.service)?;
+            return self.wait.wait(&session.connection, &service, Operation::Update).await;
+        }
         if self.dry_run.is_asked() {
             let service: Service = resolve(&session.connection, &self.service).await?;
             let Some(previous) = &service.previous_spec else {

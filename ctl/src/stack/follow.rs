@@ -8,6 +8,7 @@ use skep_deployer::{
     describe,
     history::{History, is_unfinished},
 };
+use skep_proto::canary::WAITING_MESSAGE;
 use skep_proto::skep::{
     ChangeAction, Deployment, DeploymentPlan, DeploymentRequest, DeploymentState, ServiceChange,
 };
@@ -111,6 +112,14 @@ pub async fn follow(
             continue;
         }
         display.show(&progress(&last), None, Instant::now());
+        if awaits_promotion(&last) {
+            display.end();
+            let stack = one_line(stack);
+            eprintln!(
+                "Deployment {number} holds: 'skep stack promote {stack}' continues it, and 'skep stack abort {stack}' goes back."
+            );
+            return Ok(());
+        }
         if wait.is_detached()
             && (!follower.runs_here() || last.applied.len() == deployed_services(&last))
         {
@@ -134,6 +143,16 @@ pub async fn follow(
         "{why}{separator}{}; {next}, or end it with 'skep stack cancel {stack}'",
         one_line(&pending)
     )))
+}
+
+/// Whether canaries wait for the operator, and all other services have converged or wait for them.
+fn awaits_promotion(deployment: &Deployment) -> bool {
+    let mut underway = deployment
+        .progress
+        .iter()
+        .filter(|service| !service.has_converged && !service.summary.is_empty())
+        .peekable();
+    underway.peek().is_some() && underway.all(|service| service.summary.ends_with(WAITING_MESSAGE))
 }
 
 /// Reports how a deployment has ended.

@@ -4,6 +4,7 @@
 //! progress. Under a leader that does not run deployments, `fallback` runs them in this process. A stack is known by a label of
 //! its objects, which Docker's clients use too.
 
+mod canary;
 mod config;
 mod deploy;
 mod deployments;
@@ -30,6 +31,7 @@ use crate::{errors::Failure, session::Session};
 /// The commands of `skep stack`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    Abort(canary::Abort),
     Cancel(status::Cancel),
     Config(config::Config),
     #[command(alias = "up")]
@@ -38,6 +40,7 @@ pub enum Command {
     History(history::History),
     #[command(alias = "list")]
     Ls(list::List),
+    Promote(canary::Promote),
     Ps(list::Tasks),
     #[command(aliases = ["remove", "down"])]
     Rm(remove::Remove),
@@ -49,12 +52,14 @@ pub enum Command {
 /// Runs a command of `skep stack`.
 pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
     match command {
+        Command::Abort(abort) => abort.run(session).await,
         Command::Cancel(cancel) => cancel.run(session).await,
         Command::Config(config) => config.run(),
         Command::Deploy(deploy) => deploy.run(session).await,
         Command::Diff(diff) => diff.run(session).await,
         Command::History(history) => history.run(session).await,
         Command::Ls(list) => list.run(session).await,
+        Command::Promote(promote) => promote.run(session).await,
         Command::Ps(tasks) => tasks.run(session).await,
         Command::Rm(remove) => remove.run(session).await,
         Command::Rollback(rollback) => rollback.run(session).await,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use skep_objects::cluster::{PROMETHEUS_URL_LABEL, STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL};
 use skep_proto::{
     dead_managers::DEAD_AFTER_LABEL,
     lost_nodes::{AT_ONCE_LABEL, NodeShare, PER_MINUTE_LABEL},
@@ -31,6 +32,15 @@ pub struct Update {
     /// Number of tasks to keep in the history of each slot
     #[arg(long, value_name = "NUMBER")]
     task_history_limit: Option<i64>,
+    /// Make replicated services with local data sticky, unless their label says otherwise
+    #[arg(long, help_heading = "Services", value_name = "true|false", action = clap::ArgAction::Set)]
+    sticky_default: Option<bool>,
+    /// Schedule services by the labels of swarm-cronjob; remove swarm-cronjob first, or jobs run twice
+    #[arg(long, help_heading = "Services", value_name = "true|false", action = clap::ArgAction::Set)]
+    swarm_cronjob: Option<bool>,
+    /// Prometheus for the queries of canaries, as the managers reach it; '' for none
+    #[arg(long, help_heading = "Services", value_name = "URL")]
+    prometheus_url: Option<String>,
     /// Validity period of node certificates
     #[arg(long, help_heading = "Certificates", value_name = "DURATION", value_parser = crate::duration::duration)]
     cert_expiry: Option<Duration>,
@@ -106,14 +116,16 @@ impl Update {
                 after => labels.insert(DEAD_AFTER_LABEL.to_owned(), duration_text(after)),
             };
         }
-        let shares = [
-            (AT_ONCE_LABEL, self.lost_nodes_at_once),
-            (PER_MINUTE_LABEL, self.lost_nodes_per_minute),
+        let settings = [
+            (AT_ONCE_LABEL, self.lost_nodes_at_once.map(|share| share.to_string())),
+            (PER_MINUTE_LABEL, self.lost_nodes_per_minute.map(|share| share.to_string())),
+            (STICKY_DEFAULT_LABEL, self.sticky_default.map(|is_on| is_on.to_string())),
+            (SWARM_CRONJOB_LABEL, self.swarm_cronjob.map(|is_on| is_on.to_string())),
+            (PROMETHEUS_URL_LABEL, self.prometheus_url.clone()),
         ];
-        for (label, share) in shares {
-            let Some(share) = share else { continue };
-            let labels = &mut spec.annotations.get_or_insert_default().labels;
-            labels.insert(label.to_owned(), share.to_string());
+        for (label, value) in settings {
+            let Some(value) = value else { continue };
+            spec.annotations.get_or_insert_default().labels.insert(label.to_owned(), value);
         }
         if let Some(limit) = self.task_history_limit {
             spec.orchestration.get_or_insert_default().task_history_retention_limit = limit;

@@ -10,6 +10,7 @@ pub mod check;
 mod describe;
 mod engine;
 mod inventory;
+mod lost_features;
 mod observe;
 mod plan;
 mod record;

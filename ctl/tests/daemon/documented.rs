@@ -64,6 +64,11 @@ fn the_examples_in_services_work() {
 }
 
 #[test]
+fn the_examples_in_workloads_work() {
+    examples_hold("docs/workloads.md", &Daemon::with_workers(3));
+}
+
+#[test]
 fn the_examples_in_stacks_work() {
     examples_hold("docs/stacks.md", &Daemon::with_workers(3));
 }
@@ -112,6 +117,7 @@ fn every_command_and_option_is_documented() {
         "maintenance",
         "backup",
         "services",
+        "workloads",
         "networks",
         "takeover",
         "stacks",

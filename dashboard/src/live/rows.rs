@@ -178,6 +178,7 @@ pub fn service(service: &Service) -> impl Serialize + '_ {
         version: u64,
         previous_version: u64,
         has_previous: bool,
+        scheduled: bool,
         has_health_check: bool,
         /// Whether its tasks keep data on their nodes.
         has_local_data: bool,
@@ -221,6 +222,7 @@ pub fn service(service: &Service) -> impl Serialize + '_ {
         version: index(&service.spec_version),
         previous_version: index(&service.previous_spec_version),
         has_previous: service.previous_spec.is_some(),
+        scheduled: skep_objects::cron::is_scheduled(service),
         has_local_data: skep_proto::local_data::needs_local_data(service),
         has_health_check: checks.is_some_and(|c| c.test.first().is_some_and(|test| test != "NONE")),
         cpu: reserved.nano_cpus,

@@ -8,13 +8,14 @@ import { ask } from '../command.js';
 import { actionButton } from '../dialog.js';
 import { differences } from '../difference.js';
 import { h } from '../dom.js';
-import { isCurrent, replicas, serviceHealth } from '../health.js';
+import { isCurrent, isScheduled, replicas, serviceHealth } from '../health.js';
 import { facts, heading, labelList, linkTo, nothing, section, shares, status, when } from '../parts.js';
 import { path } from '../route.js';
 import { swarm, tasksOfService } from '../swarm.js';
 import { count, table } from '../table.js';
 import { FAILED, REJECTED, RUNNING, bytes, capitalized, cpus } from '../words.js';
 import { explanation } from './explanation.js';
+import { revisions, runs } from './history.js';
 import { portText } from './services.js';
 import { TASK_COLUMNS, inOrder } from './tasks.js';
 
@@ -125,7 +126,9 @@ export function servicePage(id) {
       ...serviceActions(service).map((action) => actionButton(action)),
     ),
     versions(service, health),
-    health.level === 'bad' &&
+    (health.level === 'bad' ||
+      isScheduled(service) ||
+      Object.keys(service.labels).some((key) => key.startsWith('skep.'))) &&
       explanation(
         serviceCalled(service),
         `${service.updated} ${health.current.length} ${health.running} ${health.why}`,
@@ -159,6 +162,8 @@ export function servicePage(id) {
       ['Labels', labelList(service.labels)],
     ]),
     changes(service),
+    runs(service),
+    revisions(service),
     section(
       'Tasks',
       count(health.current.length, tasks.length, 'tasks'),

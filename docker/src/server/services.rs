@@ -135,8 +135,9 @@ async fn create(
     swarm_networks::take_ids(&mut swarm, &mut asked).await?;
     let mut spec = swarmkit::ServiceSpec::try_from(asked)?;
     let mut task = Interned::into_message(spec.task.take().unwrap_or_default());
-    let warnings = pull::prepare(&context, version, &mut task, pull::options(&headers)).await;
+    let of_image = pull::prepare(&context, version, &mut task, pull::options(&headers)).await;
     spec.task = Some(task.into());
+    let warnings = warnings(of_image, &spec);
     let service = match spec.annotations.as_ref().is_some_and(|own| own.name.is_empty()) {
         true => create_with_random_name(&mut swarm, spec).await?,
         false => create_with_spec(&mut swarm, spec).await?,
@@ -146,6 +147,13 @@ async fn create(
         created["Warnings"] = json!(warnings);
     }
     Ok((StatusCode::CREATED, Json(created)).into_response())
+}
+
+/// The warnings of a response; `None` if there are none.
+fn warnings(of_image: Option<[String; 1]>, spec: &swarmkit::ServiceSpec) -> Option<Vec<String>> {
+    let all: Vec<String> =
+        of_image.into_iter().flatten().chain(skep_objects::warnings::of_spec(spec)).collect();
+    (!all.is_empty()).then_some(all)
 }
 
 async fn create_with_spec(
@@ -210,8 +218,9 @@ async fn update(
             return Err(ApiError::unclassified(format!("unrecognized rollback option {other}")));
         }
     };
-    let warnings = pull::prepare(&context, api, &mut task, options).await;
+    let of_image = pull::prepare(&context, api, &mut task, options).await;
     spec.task = Some(task.into());
+    let warnings = warnings(of_image, &spec);
     let request = UpdateServiceRequest {
         service_id: service.id,
         service_version: Some(Version { index: version }),

@@ -2,8 +2,9 @@
 
 use std::mem::discriminant;
 
-use skep_objects::service::is_job_spec;
+use skep_objects::{cron::is_scheduled, service::is_job_spec};
 use skep_proto::{
+    canary::awaits_promotion,
     role_constraint::Form,
     skep::ChangeAction,
     swarmkit::{
@@ -55,7 +56,8 @@ fn is_done_anyway(
     mut own: ServiceSpec,
     wanted: &ServiceSpec,
 ) -> bool {
-    if !is_job_spec(wanted) {
+    // An update does not run a scheduled job, which needs the credentials for its next run.
+    if !is_job_spec(wanted) || is_scheduled(live) {
         return false;
     }
     let mut wanted = wanted.clone();
@@ -112,6 +114,7 @@ fn needs_another_attempt(swarm: Swarm<'_>, live: &Service, spec: &ServiceSpec) -
     }
     let state = live.update_status.as_ref().map(|status| status.state());
     matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused))
+        && !awaits_promotion(live)
         && !has_run_once(spec, &progress())
 }
 

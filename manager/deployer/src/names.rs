@@ -7,7 +7,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use crate::payload::Payload;
 
 /// Names the stack of an object. Docker's clients have the same.
-pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+pub const STACK_LABEL: &str = skep_objects::labels::STACK;
 /// The name that a secret or config has in the file, where its own one ends in a digest.
 pub const FILE_NAME_LABEL: &str = "skep.stack.name";
 

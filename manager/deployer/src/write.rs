@@ -22,6 +22,8 @@ pub enum Write {
     CreateService(ServiceSpec),
     /// Replaces the spec of a service, unless it has changed since it was read.
     UpdateService(Arc<Service>, ServiceSpec),
+    /// The same in a rollback, which has no canaries.
+    RevertService(Arc<Service>, ServiceSpec),
     RemoveService(Arc<Service>),
     /// Changes a deployment or its content.
     Resource(skep_resources::Write),
@@ -48,7 +50,9 @@ impl Write {
             Write::Relabel(stored, _) => payload("update", &stored.payload),
             Write::RemovePayload(stored) => payload("remove", &stored.payload),
             Write::CreateService(spec) => format!("create service {}", name(Some(spec))),
-            Write::UpdateService(service, _) => format!("update service {}", name_of(&**service)),
+            Write::UpdateService(service, _) | Write::RevertService(service, _) => {
+                format!("update service {}", name_of(&**service))
+            }
             Write::RemoveService(service) => format!("remove service {}", name_of(&**service)),
             Write::Resource(_) => "store the deployment".to_owned(),
             Write::Optional(write) => write.describe(),

@@ -12,6 +12,7 @@ use std::{
 use skep_objects::task::state;
 use skep_proto::{
     ids::{Id, NodeId, TaskId, VolumeId},
+    leaving::is_leaving,
     swarmkit::{
         Assignment, AssignmentChange, AssignmentsMessage, Task, TaskState, Volume,
         VolumeAssignment, assignment::Item, assignment_change::AssignmentAction,
@@ -147,7 +148,7 @@ impl AssignmentSet {
         // Skip a change that the last message included, or that the node reported itself.
         if sent != Some(version) && (sent.is_none() || task_change != TaskChange::Ended) {
             self.tasks.insert(id, version);
-            changes.update(Item::Task(docker_socket::assigned(tables, task)));
+            changes.update(Item::Task(as_assigned(tables, task)));
         }
         false
     }
@@ -190,13 +191,23 @@ impl AssignmentSet {
     }
 }
 
+/// The task as its node gets it. One that is leaving keeps running.
+fn as_assigned(tables: &Tables, task: &Task) -> Task {
+    let mut task = task.clone();
+    docker_socket::redirect(tables, &mut task);
+    if is_leaving(&task) {
+        task.desired_state = TaskState::Running.into();
+    }
+    task
+}
+
 /// The tasks that a node must know: those that were assigned to it, ended ones too.
 pub(super) fn tasks(tables: &Tables, node: &NodeId) -> Vec<Task> {
     let assigned = |task: &&Arc<Task>| state(task) >= TaskState::Assigned as i32;
     tables
         .find::<Task>(By::Node(*node))
         .filter(assigned)
-        .map(|task| docker_socket::assigned(tables, task))
+        .map(|task| as_assigned(tables, task))
         .collect()
 }
 

@@ -9,9 +9,8 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
-/// The task as its node gets it.
-pub fn assigned(tables: &Tables, task: &Task) -> Task {
-    let mut task = task.clone();
+/// Replaces the source of the task's mounts of Docker's socket.
+pub fn redirect(tables: &Tables, task: &mut Task) {
     if task.spec.as_deref().is_some_and(mounts_docker_socket)
         && let Some(socket) = tables.get_text::<Node>(&task.node_id).and_then(|n| daemon_socket(n))
         && let Some(Runtime::Container(container)) =
@@ -21,7 +20,6 @@ pub fn assigned(tables: &Tables, task: &Task) -> Task {
             mount.source = socket.to_owned();
         }
     }
-    task
 }
 
 fn daemon_socket(node: &Node) -> Option<&str> {

@@ -50,6 +50,26 @@ pub fn dead_manager_after(spec: &ClusterSpec) -> Result<Option<Duration>, String
     }
 }
 
+/// Label of the cluster: whether replicated services with local data are sticky by default.
+pub const STICKY_DEFAULT_LABEL: &str = "skep.sticky-default";
+
+/// Label of the cluster: whether the labels of swarm-cronjob schedule services.
+pub const SWARM_CRONJOB_LABEL: &str = "skep.swarm-cronjob";
+
+/// Label of the cluster: the URL of the Prometheus that answers the queries of canaries.
+pub const PROMETHEUS_URL_LABEL: &str = "skep.prometheus-url";
+
+/// The value of a label of the cluster.
+pub fn label<'c>(cluster: &'c Cluster, name: &str) -> Option<&'c str> {
+    cluster.spec.as_ref()?.annotations.as_ref()?.labels.get(name).map(|text| text.trim())
+}
+
+/// Whether a label of the cluster turns something on.
+pub fn is_on(cluster: Option<&Cluster>, name: &str) -> bool {
+    let value = cluster.and_then(|cluster| label(cluster, name));
+    value.is_some_and(|text| crate::labels::boolean(text) == Ok(true))
+}
+
 /// The cluster object.
 pub fn get(tables: &Tables) -> Option<&Arc<Cluster>> {
     tables.all::<Cluster>().next()

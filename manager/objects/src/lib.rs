@@ -6,11 +6,16 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+pub mod canary;
 pub mod cluster;
+pub mod cron;
+pub mod labels;
 pub mod names;
 pub mod network;
 pub mod node;
 pub mod ports;
 pub mod quote;
 pub mod service;
+pub mod sticky;
 pub mod task;
+pub mod warnings;

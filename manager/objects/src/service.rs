@@ -8,9 +8,17 @@ use skep_proto::{
     moves::{MAX_UNAVAILABLE_LABEL, REBALANCE_LABEL, REBALANCE_ON_RETURN},
     swarmkit::{
         NetworkAttachmentConfig, PortConfig, Service, ServiceSpec, port_config::PublishMode,
-        service_spec::Mode,
+        service_spec::Mode, update_config::UpdateOrder,
     },
 };
+
+use crate::labels::{self, InvalidLabel, text as label};
+
+/// The longest drain delay. It also delays the drain of a node.
+pub const DRAIN_DELAY_MAX: Duration = Duration::from_secs(60 * 60);
+
+/// The progress deadline of a service with canaries that names none.
+const CANARY_PROGRESS_DEADLINE: Duration = Duration::from_secs(10 * 60);
 
 /// The longest spec of a service. A service keeps its previous spec beside the present one and every task carries its
 /// part, and the object must fit a raft entry of 1.5 MiB.
@@ -90,6 +98,27 @@ pub fn local_data_error(spec: &ServiceSpec) -> Option<String> {
         .map(|_| format!("write {DISPOSABLE}"))
 }
 
-fn label<'s>(spec: &'s ServiceSpec, name: &str) -> Option<&'s str> {
-    spec.annotations.as_ref()?.labels.get(name).map(|text| text.trim())
+/// How long tasks with this spec are shown as leaving before a planned stop.
+pub fn drain_delay(spec: &ServiceSpec) -> Result<Option<Duration>, InvalidLabel> {
+    match labels::duration(spec, labels::DRAIN_DELAY)?.filter(|delay| !delay.is_zero()) {
+        Some(delay) if delay > DRAIN_DELAY_MAX => {
+            Err(InvalidLabel::new(labels::DRAIN_DELAY, "write at most 1h"))
+        }
+        Some(_) if is_job_spec(spec) => {
+            Err(InvalidLabel::new(labels::DRAIN_DELAY, "it does not apply to jobs; remove it"))
+        }
+        delay => Ok(delay),
+    }
+}
+
+/// How long an update to this spec may make no progress; `None` for any time.
+pub fn progress_deadline(spec: &ServiceSpec) -> Result<Option<Duration>, InvalidLabel> {
+    let default = label(spec, labels::CANARY).map(|_| CANARY_PROGRESS_DEADLINE);
+    let deadline = labels::duration(spec, labels::PROGRESS_DEADLINE)?.or(default);
+    Ok(deadline.filter(|deadline| !deadline.is_zero()))
+}
+
+/// Whether the updates of a service with this spec start the new task before they stop the old one.
+pub fn starts_first(spec: &ServiceSpec) -> bool {
+    spec.update.is_some_and(|update| update.order() == UpdateOrder::StartFirst)
 }

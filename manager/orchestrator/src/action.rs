@@ -1,22 +1,29 @@
 //! The orchestrator's writes. Each action reads the head of the store again and does what is right now, not what was
 //! right when it was queued.
 
+use std::sync::Arc;
+
 use prost::Message;
 use rand::RngCore;
 use skep_allocator::AllocationCache;
-use skep_objects::task::{is_wanted, state};
+use skep_objects::{cron::as_job, task::state};
 use skep_proto::{
     ids::{NodeId, ServiceId, TaskId},
     moves::MoveReason,
     swarmkit::{Service, Task, TaskState, Version, node_spec::Availability},
 };
-use skep_store::{PROPOSAL_BYTES_MAX, StoreError, Tx};
+use skep_resources::job_schedule::is_idle;
+use skep_store::{PROPOSAL_BYTES_MAX, StoreError, Tables, Tx};
 
 use super::{
+    canary::{self, service_at},
     change::{Change, make},
+    job_run::retired_state,
+    leaving,
     moves::write as moves,
     reaper::{is_deletable, is_full, prune},
     slot::{Decision, SlotState, is_current_run},
+    sticky,
     task::SlotId,
     unix_micros::UnixMicros,
     update::{UpdateOutcome, report},
@@ -31,8 +38,14 @@ const ACTION_BYTES_MAX: usize = PROPOSAL_BYTES_MAX / 2;
 pub(super) enum Action {
     /// Look after a slot.
     Reconcile(SlotId),
-    /// Bring a slot to its service's present spec.
-    Replace { at: SlotId, start_first: bool },
+    /// Record the node of a sticky slot.
+    RecordNode(SlotId),
+    /// Bring a slot to this version of its service's spec, if that is still the present one.
+    Replace { at: SlotId, version: Option<Version>, start_first: bool },
+    /// Bring a slot back to the stable spec of a canary update.
+    Revert(SlotId),
+    /// Let the engine stop a task that was leaving.
+    EndLeaving(TaskId),
     /// Begin to move a slot's task to another node.
     Move { at: SlotId, reason: MoveReason },
     /// Leave a slot's task where it is.
@@ -57,14 +70,20 @@ impl Action {
     /// The service that the action concerns, if it names one.
     pub(super) fn service(&self) -> Option<ServiceId> {
         match self {
-            Action::Reconcile(at) | Action::Fill(at) | Action::Vacate(at) | Action::Prune(at) => {
-                Some(at.service)
-            }
+            Action::Reconcile(at)
+            | Action::RecordNode(at)
+            | Action::Revert(at)
+            | Action::Fill(at)
+            | Action::Vacate(at)
+            | Action::Prune(at) => Some(at.service),
             Action::Replace { at, .. } | Action::Move { at, .. } | Action::GiveUpMove(at) => {
                 Some(at.service)
             }
             Action::Report { service, .. } => Some(*service),
-            Action::EndDrain { .. } | Action::Retire(_) | Action::Delete(_) => None,
+            Action::EndDrain { .. }
+            | Action::EndLeaving(_)
+            | Action::Retire(_)
+            | Action::Delete(_) => None,
         }
     }
 }
@@ -104,7 +123,29 @@ pub(super) fn apply(
 ) -> Result<ActionOutcome, StoreError> {
     match action {
         Action::Reconcile(at) => reconcile(tx, cache, *at, started, rng),
-        Action::Replace { at, start_first } => replace(tx, cache, *at, *start_first, rng),
+        Action::RecordNode(at) => {
+            if let Some(service) = tx.get::<Service>(&at.service).cloned() {
+                sticky::record(tx, &service, *at)?;
+            }
+            Ok(ActionOutcome::default())
+        }
+        Action::Replace { at, version, start_first } => {
+            let service =
+                tx.get::<Service>(&at.service).filter(|service| service.spec_version == *version);
+            replace(tx, cache, service.cloned(), *at, *start_first, rng)
+        }
+        Action::Revert(at) => {
+            let service = tx.get::<Service>(&at.service).filter(|service| has_canary(tx, service));
+            replace(
+                tx,
+                cache,
+                service.map(|service| Arc::new(canary::stable(service))),
+                *at,
+                false,
+                rng,
+            )
+        }
+        Action::EndLeaving(id) => leaving::end(tx, *id).map(|()| ActionOutcome::default()),
         Action::Move { at, reason } => moves::begin(tx, cache, *at, *reason, rng),
         Action::GiveUpMove(at) => moves::give_up(tx, cache, *at),
         Action::EndDrain { node, availability } => moves::end_drain(tx, *node, *availability),
@@ -122,9 +163,7 @@ pub(super) fn apply(
             Ok(ActionOutcome::default())
         }
         Action::Prune(at) => {
-            let Some(service) = tx.get::<Service>(&at.service).cloned() else {
-                return Ok(ActionOutcome::default());
-            };
+            let Some(service) = service_at(tx, *at) else { return Ok(ActionOutcome::default()) };
             let pruning = prune(&SlotState::read(tx, &service, *at, tx.now()));
             let (changes, more) = first_batch(tx, pruning.changes);
             make(tx, cache, changes)?;
@@ -140,9 +179,8 @@ fn reconcile(
     started: UnixMicros,
     rng: &mut dyn RngCore,
 ) -> Result<ActionOutcome, StoreError> {
-    let Some(service) = tx.get::<Service>(&at.service).cloned() else {
-        return Ok(ActionOutcome::default());
-    };
+    let Some(service) = service_at(tx, at) else { return Ok(ActionOutcome::default()) };
+    sticky::record(tx, &service, at)?;
     let slot = SlotState::read(tx, &service, at, tx.now());
     let decision = slot.reconcile(started, rng);
     let created = creates(&decision.changes);
@@ -150,7 +188,8 @@ fn reconcile(
         recheck_at: decision.recheck_at,
         in_progress: decision.in_progress,
         vacant: decision.vacant,
-        stale: decision.stale,
+        stale: decision.stale
+            && !tx.get::<Service>(&at.service).is_some_and(|stored| has_canary(tx, stored)),
         moved: decision.created.filter(|(_, innocent)| *innocent).map(|(id, _)| id),
         created,
         grown: created && is_full(&slot),
@@ -169,18 +208,18 @@ fn reconcile(
 fn replace(
     tx: &mut Tx,
     cache: &AllocationCache,
+    service: Option<Arc<Service>>,
     at: SlotId,
     start_first: bool,
     rng: &mut dyn RngCore,
 ) -> Result<ActionOutcome, StoreError> {
-    let Some(service) = tx.get::<Service>(&at.service).cloned() else {
-        return Ok(ActionOutcome::default());
-    };
+    let Some(service) = service else { return Ok(ActionOutcome::default()) };
     let slot = SlotState::read(tx, &service, at, tx.now());
     let (decision, task) = slot.replace(start_first, rng);
     let created = creates(&decision.changes);
     let outcome = ActionOutcome {
         in_progress: decision.in_progress,
+        recheck_at: decision.recheck_at,
         begun: task.and_then(|task| {
             let status = task.status.as_ref();
             let running = status.filter(|status| status.state >= TaskState::Running as i32);
@@ -200,11 +239,9 @@ fn fill(
     at: SlotId,
     rng: &mut dyn RngCore,
 ) -> Result<ActionOutcome, StoreError> {
-    let Some(service) = tx.get::<Service>(&at.service).cloned() else {
-        return Ok(ActionOutcome::default());
-    };
+    let Some(service) = service_at(tx, at) else { return Ok(ActionOutcome::default()) };
     let slot = SlotState::read(tx, &service, at, tx.now());
-    if !slot.is_vacant() {
+    if !slot.is_vacant() || is_idle(tx, &service) {
         return Ok(ActionOutcome::default());
     }
     let (mut decision, grown) = (Decision::default(), is_full(&slot));
@@ -254,13 +291,25 @@ fn removal(task: &Task, id: TaskId) -> Change {
 
 fn retire(tx: &mut Tx, cache: &AllocationCache, id: TaskId) -> Result<ActionOutcome, StoreError> {
     let Some(task) = tx.get::<Task>(&id) else { return Ok(ActionOutcome::default()) };
-    let service = tx.get_text::<Service>(&task.service_id);
-    let belongs = service.is_some_and(|service| is_current_run(service, task));
-    let change = removal(task, id);
-    if !belongs && (is_wanted(task) || task.desired_state < TaskState::Remove as i32) {
-        make(tx, cache, vec![change])?;
-    }
+    let change = match tx.get_text::<Service>(&task.service_id).map(as_job) {
+        Some(service) if is_current_run(&service, task) => None,
+        Some(job) => retired_state(tx, &job, task).map(|state| match state {
+            TaskState::Remove => removal(task, id),
+            state => Change::Desire(id, state),
+        }),
+        None => {
+            let change = (task.desired_state < TaskState::Remove as i32).then(|| removal(task, id));
+            // Proxies have dropped the whole service.
+            leaving::end(tx, id)?;
+            change
+        }
+    };
+    make(tx, cache, change.into_iter().collect())?;
     Ok(ActionOutcome::default())
+}
+
+fn has_canary(tables: &Tables, service: &Service) -> bool {
+    skep_resources::canary::get(tables, service).is_some()
 }
 
 /// Whether the slot gets a task more.

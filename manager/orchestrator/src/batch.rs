@@ -17,10 +17,18 @@ pub(super) const PASS_ACTIONS_MAX: usize = 2_000;
 impl ReconcileState {
     /// The next actions, most urgent first: keeping services up, then growing them, then cleaning up.
     pub(super) fn take(&mut self, now: UnixMicros) -> Vec<Action> {
+        // The nodes of sticky slots are recorded before any of their tasks can be deleted.
+        if !self.unrecorded.is_empty() {
+            return take_first(&mut self.unrecorded, PASS_ACTIONS_MAX)
+                .map(Action::RecordNode)
+                .collect();
+        }
         let mut actions = self.step_updates(now);
         let room = |actions: &Vec<Action>| PASS_ACTIONS_MAX.saturating_sub(actions.len());
         let n = room(&actions);
         actions.extend(take_first(&mut self.touched, n).map(Action::Reconcile));
+        let n = room(&actions);
+        actions.extend(take_first(&mut self.left, n).map(Action::EndLeaving));
         let n = room(&actions).min(self.moves.actions.len());
         actions.extend(self.moves.actions.drain(..n));
         let n = room(&actions);
@@ -71,12 +79,18 @@ impl ReconcileState {
             let start_first = known.update.as_ref().is_some_and(|u| u.plan.start_first);
             let at = |slot| SlotId { service, slot };
             let left = |actions: &Vec<Action>| share - (actions.len() - before);
-            let n = left(actions).min(known.begin.len());
-            actions.extend(
-                known.begin.drain(..n).map(|slot| Action::Replace { at: at(slot), start_first }),
-            );
+            let version = known.update.as_ref().and_then(|update| update.version);
+            // Canaries go before others come.
             let n = left(actions).min(known.vacate.len());
             actions.extend(known.vacate.drain(..n).map(|slot| Action::Vacate(at(slot))));
+            let n = left(actions).min(known.revert.len());
+            actions.extend(known.revert.drain(..n).map(|slot| Action::Revert(at(slot))));
+            let n = left(actions).min(known.begin.len());
+            actions.extend(known.begin.drain(..n).map(|slot| Action::Replace {
+                at: at(slot),
+                version,
+                start_first,
+            }));
             let n = left(actions).min(known.fill.len());
             actions.extend(known.fill.drain(..n).map(|slot| Action::Fill(at(slot))));
             room -= actions.len() - before;
@@ -106,6 +120,10 @@ impl ReconcileState {
                 // The start of one that was there before may be due already.
                 self.touched.extend((outcome.in_progress && !outcome.created).then_some(at));
             }
+            Action::Revert(at) => {
+                self.record_slot(at, &outcome);
+                self.touched.insert(at);
+            }
             Action::Fill(at) => {
                 self.prunable.extend(outcome.grown.then_some(at));
                 self.touched.extend(outcome.in_progress.then_some(at));
@@ -127,7 +145,11 @@ impl ReconcileState {
                     false => drop(self.overfull.remove(&at)),
                 }
             }
-            Action::EndDrain { .. } | Action::Retire(_) | Action::Delete(_) => {}
+            Action::RecordNode(_)
+            | Action::EndLeaving(_)
+            | Action::EndDrain { .. }
+            | Action::Retire(_)
+            | Action::Delete(_) => {}
         }
     }
 

@@ -7,6 +7,8 @@ use skep_proto::{
 };
 use skep_store::{StoreError, Tx};
 
+use super::leaving;
+
 /// A change of one task.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Change {
@@ -33,7 +35,14 @@ pub(super) fn make(
                 skep_allocator::create(tx, cache, *task)?;
             }
             Change::Desire(id, state) => {
-                drop(tx.modify::<Task>(&id, |task| task.desired_state = state.into())?);
+                let stopped = tx.get::<Task>(&id).filter(|_| state > TaskState::Complete);
+                let leaving = stopped.and_then(|task| leaving::label_for(tx, task));
+                drop(tx.modify::<Task>(&id, |task| {
+                    task.desired_state = state.into();
+                    if let Some((label, delay)) = leaving {
+                        task.annotations.get_or_insert_default().labels.insert(label, delay);
+                    }
+                })?);
             }
             Change::Label(id, label, value) => {
                 drop(tx.modify::<Task>(&id, |task| {

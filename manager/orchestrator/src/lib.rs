@@ -10,9 +10,12 @@
 mod action;
 mod batch;
 mod blocked;
+pub mod canary;
 mod change;
 mod dirty;
 mod job_progress;
+mod job_run;
+mod leaving;
 mod moves;
 mod nodes;
 mod observe;
@@ -20,11 +23,14 @@ mod plan;
 mod predict;
 mod reaper;
 mod reconcile_state;
+mod records;
 mod replicated;
 mod restart;
 mod restart_count;
+pub mod revisions;
 mod run;
 mod slot;
+pub mod sticky;
 pub mod task;
 mod unix_micros;
 mod update;
@@ -37,15 +43,20 @@ use skep_store::Store;
 use self::run::{Orchestrator, RETRY_DELAY};
 pub use self::{
     blocked::predecessors,
+    job_run::{RunResult, run_result},
     moves::{
         MoveReport, MoveWait, MovingTask, cancel, is_rebalanced, mark, rebalance,
         rebalance_on_return,
     },
     nodes::is_eligible,
     predict::{PredictedSlot, SlotChange, empty_slot_reason, predict},
+    records::{record_new_spec, remove_obsolete_records},
     restart::NoRestartReason,
     slot::is_current_run,
-    update::config::is_under_way as is_being_updated,
+    update::{
+        config::is_under_way as is_being_updated,
+        supervisor::{MetricQuery, supervise_updates},
+    },
 };
 
 /// Orchestrates services while this manager leads. Never returns; safe to drop: the next leader continues from the

@@ -3,9 +3,14 @@
 
 use std::sync::Arc;
 
-use skep_objects::task::{ended_by_itself, has_ended, has_failed, is_wanted, state};
+use skep_objects::{
+    cluster::{STICKY_DEFAULT_LABEL, is_on},
+    task::{ended_by_itself, has_ended, has_failed, is_wanted, state},
+};
 use skep_proto::{
+    canary::step_message,
     ids::{NodeId, ServiceId, TaskId},
+    leaving::is_leaving,
     swarmkit::{Cluster, Node, Service, Task, TaskState},
 };
 use skep_store::{Change, Commit, Event};
@@ -52,6 +57,11 @@ impl ReconcileState {
     fn observe_cluster(&mut self, change: &Change<Cluster>) {
         let limit = |cluster: &Option<Arc<Cluster>>| cluster.as_deref().map(history_limit);
         self.history_cut |= limit(&change.old) != limit(&change.new);
+        let is_sticky =
+            |cluster: &Option<Arc<Cluster>>| is_on(cluster.as_deref(), STICKY_DEFAULT_LABEL);
+        if is_sticky(&change.new) && !is_sticky(&change.old) {
+            self.dirty.extend(self.services.keys());
+        }
     }
 
     fn observe_service(&mut self, change: &Change<Service>) {
@@ -66,11 +76,12 @@ impl ReconcileState {
                 self.dirty.insert(id);
             }
             (Some(old), Some(new)) => {
-                // Status fields, such as the endpoint and the update status, do not count.
+                // Status fields, such as the endpoint and most of the update status, do not count.
                 let asked = old.spec_version != new.spec_version
                     || old.job_status != new.job_status
                     || old.spec != new.spec
-                    || (is_paused(old) && !is_paused(new));
+                    || (is_paused(old) && !is_paused(new))
+                    || step_message(old) != step_message(new);
                 if asked {
                     self.dirty.insert(id);
                 }
@@ -84,6 +95,9 @@ impl ReconcileState {
         let id = TaskId(change.id);
         if new.is_some_and(is_deletable) {
             self.deletable.insert(id);
+        }
+        if !old.is_some_and(is_leaving) {
+            self.time_leaving(task, now);
         }
         let Ok(service) = task.service_id.parse::<ServiceId>() else { return };
         let Some(known) = self.services.get_mut(&service) else {

@@ -4,7 +4,9 @@
 use std::{collections::HashSet, sync::Arc};
 
 use skep_objects::{
+    cron::as_job,
     service::{is_global, is_job},
+    sticky::is_sticky,
     task::{has_failed, id, is_wanted},
 };
 use skep_proto::{
@@ -12,12 +14,14 @@ use skep_proto::{
     prost_types::Timestamp,
     swarmkit::{Node, Service, Task, TaskState},
 };
+use skep_resources::job_schedule::is_idle;
 use skep_store::{By, Tables};
 
 use super::{
+    canary::{self, CanaryUpdate},
     job_progress::JobProgress,
     nodes::{Eligibility, eligibility, is_unavailable, job_eligibility},
-    reconcile_state::{ReconcileState, TrackedService},
+    reconcile_state::{ReconcileState, TrackedService, Wake},
     replicated::{Occupied, scale},
     restart::node_of,
     slot::{holders, replicas, split_by_run},
@@ -72,15 +76,26 @@ impl ReconcileState {
         let slots =
             globals.map(|(service, _)| SlotId { service: *service, slot: Slot::Node(node) });
         self.touched.extend(slots);
+        // The share of canaries follows the nodes.
+        let with_canaries =
+            self.services.iter().filter(|(_, known)| known.global && known.has_canary);
+        self.dirty.extend(with_canaries.map(|(service, _)| *service));
     }
 
     fn plan_service(&mut self, tables: &Tables, id: ServiceId, now: Timestamp) {
         // Removed meanwhile: that is the next commit's news.
-        let Some(service) = tables.get::<Service>(&id) else { return };
+        let Some(service) = &tables.get::<Service>(&id).map(as_job) else { return };
         let known = self.services.entry(id).or_insert_with(|| TrackedService::of(service));
         known.fill.clear();
         known.vacate.clear();
+        known.revert.clear();
+        // A service of swarm-cronjob becomes a job, or stops being one.
+        (known.job, known.job_progress) = (is_job(service), None);
         let mut by_slot = tasks_by_slot(tables, id, service);
+        if is_sticky(tables, service) {
+            self.unrecorded
+                .extend(by_slot.iter().map(|(slot, _)| SlotId { service: id, slot: *slot }));
+        }
         let mut staying = Vec::new();
         if is_job(service) {
             for (_, tasks) in &mut by_slot {
@@ -101,12 +116,13 @@ impl ReconcileState {
                         Slot::Node(_) => None,
                     })
                     .collect();
-                let scale = scale(service, replicas, &occupied);
+                let scale = scale(tables, service, replicas, &occupied);
                 known.fill.extend(scale.fill);
                 known.vacate.extend(scale.vacate);
                 staying = scale.keep;
                 staying.sort_unstable();
             }
+            (None, _) if is_idle(tables, service) => {}
             (None, true) => {
                 let look = nodes_to_reconcile(tables, service, &by_slot);
                 let slots = look.into_iter().map(Slot::Node);
@@ -157,18 +173,40 @@ impl ReconcileState {
         now: UnixMicros,
     ) {
         let Some(known) = self.services.get_mut(&id) else { return };
-        if is_job(service) || known.update.as_ref().is_some_and(|u| u.leads_to(service)) {
+        let canary = CanaryUpdate::of(tables, service);
+        // The update of a canary step has only some of the slots.
+        let had_canary = std::mem::replace(&mut known.has_canary, canary.is_some());
+        let is_current = !had_canary
+            && canary.is_none()
+            && known.update.as_ref().is_some_and(|u| u.leads_to(service));
+        if is_current {
             return;
         }
+        (known.update, known.overlooked) = (None, false);
         known.begin.clear();
+        if is_job(service) {
+            return;
+        }
+        let mut step = canary.map(|canary| {
+            let vacated: HashSet<&Slot> = known.vacate.iter().collect();
+            let kept: Vec<_> = by_slot.iter().filter(|(slot, _)| !vacated.contains(slot)).collect();
+            canary::slots::plan(tables, service, canary.limit(tables, service), &kept, staying)
+        });
+        known.revert.extend(step.iter_mut().flat_map(|step| step.revert.drain(..)));
+        let is_updated = |slot: &Slot| {
+            staying.binary_search(slot).is_ok()
+                && step.as_ref().is_none_or(|step| step.canaries.binary_search(slot).is_ok())
+        };
         let mut setup = UpdateSetup::new(tables, service, now);
-        for (slot, tasks) in by_slot.iter().filter(|(p, _)| staying.binary_search(p).is_ok()) {
+        for (slot, tasks) in by_slot.iter().filter(|(slot, _)| is_updated(slot)) {
             setup.add_slot(*slot, tasks);
         }
         known.update = setup.update();
-        known.overlooked = false;
         if known.update.is_some() {
             self.due_updates.insert(id);
+        }
+        if step.is_some_and(|step| step.is_unfinished) {
+            self.wake_at(now.next_second(), Wake::Service(id));
         }
     }
 

@@ -3,7 +3,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use skep_objects::task::{has_ended, is_wanted};
+use skep_objects::{
+    cron::{as_job, is_scheduled},
+    task::{has_ended, is_wanted},
+};
 use skep_proto::{
     ids::ServiceId,
     swarmkit::{Node, Service, Task, service_spec::Mode},
@@ -45,6 +48,9 @@ pub struct PredictedSlot {
 
 /// Predicts each slot as if `service` were stored, in the order of the slots.
 pub fn predict(tables: &Tables, service: &Service) -> Vec<PredictedSlot> {
+    if is_scheduled(service) {
+        return Vec::new();
+    }
     let mut slots = by_slot(tables, service);
     let mut all = Vec::new();
     match service.spec.as_ref().and_then(|spec| spec.mode.as_ref()) {
@@ -75,7 +81,7 @@ pub fn predict(tables: &Tables, service: &Service) -> Vec<PredictedSlot> {
 
 /// Why an ended task is not replaced; `None` if it is or will be.
 pub fn empty_slot_reason(tables: &Tables, task: &Task) -> Option<NoRestartReason> {
-    let service = tables.get_text::<Service>(&task.service_id)?;
+    let service = &as_job(tables.get_text::<Service>(&task.service_id)?);
     let at = SlotId { service: service.id.parse().ok()?, slot: slot_of(service, task)? };
     let (tasks, _) = split_by_run(service, tasks_at(tables, at));
     let is_last = tasks.last().is_some_and(|last| last.id == task.id);
@@ -130,7 +136,7 @@ fn replicated(
             Slot::Node(_) => None,
         })
         .collect();
-    let scale = scale(service, replicas, &numbered);
+    let scale = scale(tables, service, replicas, &numbered);
     let tasks_at = |at: &Slot| slots.get(at).map_or(&[][..], Vec::as_slice);
     all.extend(scale.fill.iter().map(|at| predicted(SlotChange::Create, *at, None)));
     all.extend(scale.keep.iter().filter_map(|at| occupied(tables, service, *at, tasks_at(at))));

@@ -18,6 +18,7 @@ use skep_store::Tables;
 
 use super::{
     job_progress::JobProgress,
+    leaving,
     moves::plan::Moves,
     nodes::is_unavailable,
     reaper::is_deletable,
@@ -49,6 +50,10 @@ pub(super) struct ReconcileState {
     pub overfull: HashSet<SlotId>,
     /// Fewer tasks are kept for each slot than before.
     pub history_cut: bool,
+    /// Sticky slots whose node has to be recorded.
+    pub unrecorded: BTreeSet<SlotId>,
+    /// Tasks whose drain delay is over.
+    pub left: BTreeSet<TaskId>,
     /// Tasks without a service.
     pub orphan_tasks: BTreeSet<TaskId>,
     /// Tasks that can be deleted.
@@ -69,6 +74,10 @@ pub(super) struct TrackedService {
     pub job: bool,
     /// Slots that the update brings to the new spec now.
     pub begin: VecDeque<Slot>,
+    /// Slots that return to the stable spec of a canary update.
+    pub revert: VecDeque<Slot>,
+    /// Whether it has a canary update.
+    pub has_canary: bool,
     /// Slots to remove.
     pub vacate: VecDeque<Slot>,
     /// Slots that get a task.
@@ -90,8 +99,10 @@ pub(super) enum Wake {
     Slot(SlotId),
     /// Advance an update.
     Update(ServiceId),
-    /// Plan a service again, after one of its writes failed.
+    /// Plan a service again.
     Service(ServiceId),
+    /// End the drain delay of a task.
+    Leaving(TaskId),
 }
 
 impl TrackedService {
@@ -112,7 +123,10 @@ impl TrackedService {
     }
 
     pub(super) fn is_busy(&self) -> bool {
-        !(self.begin.is_empty() && self.vacate.is_empty() && self.fill.is_empty())
+        !(self.begin.is_empty()
+            && self.revert.is_empty()
+            && self.vacate.is_empty()
+            && self.fill.is_empty())
     }
 }
 
@@ -136,6 +150,7 @@ impl ReconcileState {
             if is_deletable(task) {
                 state.deletable.extend(id(task));
             }
+            state.time_leaving(task, now);
             let Ok(service) = task.service_id.parse::<ServiceId>() else { continue };
             match state.services.get(&service) {
                 Some(known) => {
@@ -154,6 +169,15 @@ impl ReconcileState {
         self.wakes.push(Reverse((at, what)));
     }
 
+    /// Starts the drain delay of a task, if it is leaving.
+    pub(super) fn time_leaving(&mut self, task: &Task, now: UnixMicros) {
+        if let Some(delay) = leaving::delay(task)
+            && let Some(id) = id(task)
+        {
+            self.wake_at(now.after(delay), Wake::Leaving(id));
+        }
+    }
+
     /// When the next timer is due.
     pub(super) fn next_wake(&self) -> Option<UnixMicros> {
         let wake = self.wakes.peek().map(|Reverse((at, _))| *at);
@@ -170,6 +194,7 @@ impl ReconcileState {
                 Wake::Slot(at) => drop(self.touched.insert(at)),
                 Wake::Update(service) => drop(self.due_updates.insert(service)),
                 Wake::Service(service) => drop(self.dirty.insert(service)),
+                Wake::Leaving(task) => drop(self.left.insert(task)),
             }
         }
     }

@@ -1,12 +1,21 @@
 //! Scaling of replicated services. The lowest free slots are filled, and removed slots are taken from the nodes with
-//! the most tasks of the service.
+//! the most tasks of the service. A sticky service gets its former slots back, and shrinks from the highest.
 
-use std::{cmp::Reverse, collections::HashMap, sync::Arc};
+use std::{
+    cmp::Reverse,
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
-use skep_objects::task::state;
+use skep_objects::{names, sticky::is_sticky, task::state};
 use skep_proto::swarmkit::{Service, Task, TaskState};
+use skep_store::Tables;
 
-use super::{slot::holders, task::Slot};
+use super::{
+    canary::{CanaryUpdate, slots::is_canary},
+    slot::holders,
+    task::Slot,
+};
 
 /// The result of scaling.
 #[derive(Debug, Default, PartialEq)]
@@ -23,7 +32,12 @@ pub(super) struct Scale {
 pub(super) type Occupied<'a> = (u64, Vec<&'a Arc<Task>>);
 
 /// Brings the number of slots to `replicas`.
-pub(super) fn scale(service: &Service, replicas: u64, slots: &[Occupied<'_>]) -> Scale {
+pub(super) fn scale(
+    tables: &Tables,
+    service: &Service,
+    replicas: u64,
+    slots: &[Occupied<'_>],
+) -> Scale {
     let (mut held, mut dead) = (Vec::new(), Vec::new());
     for (slot, tasks) in slots {
         let holders = holders(service, tasks);
@@ -35,7 +49,11 @@ pub(super) fn scale(service: &Service, replicas: u64, slots: &[Occupied<'_>]) ->
     }
     let missing = usize::try_from(replicas).unwrap_or(usize::MAX).saturating_sub(held.len());
     let taken: Vec<u64> = held.iter().map(|(slot, _)| *slot).collect();
-    let fill = lowest_free(&taken, missing);
+    let is_sticky = is_sticky(tables, service);
+    let fill = match is_sticky && missing > 0 {
+        true => former_first(tables, service, &taken, missing),
+        false => lowest_free(&taken, missing),
+    };
     let leave = |tasks: &[&Arc<Task>]| {
         tasks.iter().any(|task| task.desired_state < TaskState::Remove as i32)
     };
@@ -47,12 +65,46 @@ pub(super) fn scale(service: &Service, replicas: u64, slots: &[Occupied<'_>]) ->
         .collect();
     let mut keep = taken;
     if missing == 0 && (held.len() as u64) > replicas {
-        keep = by_priority(held);
+        if !is_sticky {
+            keep = by_canary_share(tables, service, held);
+        }
         let kept = usize::try_from(replicas).unwrap_or(usize::MAX);
         vacate.extend(keep.split_off(kept.min(keep.len())));
     }
     let slots = |slots: Vec<u64>| slots.into_iter().map(Slot::Number).collect();
     Scale { fill: slots(fill), vacate: slots(vacate), keep: slots(keep) }
+}
+
+/// Free slots that have data on a node, and then the lowest free ones, in order.
+fn former_first(tables: &Tables, service: &Service, taken: &[u64], count: usize) -> Vec<u64> {
+    let recorded = skep_resources::sticky::list(tables, names::service(service))
+        .into_iter()
+        .map(|record| record.slot);
+    // Slot 0 is left from a job of the same name.
+    let mut fill: Vec<u64> = recorded
+        .filter(|slot| *slot > 0 && taken.binary_search(slot).is_err())
+        .take(count)
+        .collect();
+    let mut taken = [taken, &fill].concat();
+    taken.sort_unstable();
+    fill.extend(lowest_free(&taken, count - fill.len()));
+    fill.sort_unstable();
+    fill
+}
+
+/// Slots by priority, but the canaries of a step first, and those beyond its share last.
+fn by_canary_share(
+    tables: &Tables,
+    service: &Service,
+    held: Vec<(u64, Vec<&Arc<Task>>)>,
+) -> Vec<u64> {
+    let Some(canary) = CanaryUpdate::of(tables, service) else { return by_priority(held) };
+    let canaries = held.iter().filter(|(_, tasks)| is_canary(tables, service, tasks));
+    let canaries: HashSet<u64> = canaries.map(|(slot, _)| *slot).collect();
+    let (mut first, stable): (Vec<u64>, Vec<u64>) =
+        by_priority(held).into_iter().partition(|slot| canaries.contains(slot));
+    let surplus = first.split_off(canary.limit(tables, service).min(first.len()));
+    [first, stable, surplus].concat()
 }
 
 /// The lowest free numbers from 1, in order. `taken` is sorted.

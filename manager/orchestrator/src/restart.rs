@@ -5,10 +5,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use skep_objects::task::{ended_by_itself, has_ended, is_of_job, is_wanted, state};
+use skep_objects::task::{ended_by_itself, has_ended, is_of_job, is_on_worker, is_wanted, state};
 use skep_proto::{
-    moves::TaskMove,
-    swarmkit::{Node, RestartPolicy, Task, TaskState, restart_policy::RestartCondition},
+    leaving::is_leaving,
+    sticky::pinned_node,
+    swarmkit::{Node, RestartPolicy, Service, Task, TaskState, restart_policy::RestartCondition},
 };
 use skep_store::Tables;
 
@@ -16,7 +17,9 @@ use super::{
     moves::updated_at,
     nodes::{is_drained, is_lost},
     restart_count::Restarts,
+    sticky::has_earlier_writer,
     unix_micros::{UnixMicros, span},
+    update::UpdatePlan,
 };
 
 /// Restart delay if the policy has none (SwarmKit's default).
@@ -178,9 +181,26 @@ pub(super) fn start(
         return Start::At(created.after(delay));
     }
     let stopping = |task: &&Arc<Task>| is_stopping(task, node_of(task, tables));
-    // The new task of a move is made before its predecessor has to stop.
-    let moves = |task: &&&Arc<Task>| stopping(task) && TaskMove::planned(task).is_some();
-    let told = others.iter().filter(moves).map(|old| updated_at(old)).max();
+    // No timeout allows two writers. The store does not show yet that a task is stopped in this transaction.
+    let pinned = pinned_node(new);
+    let may_write = |old: &&Arc<Task>| {
+        !is_wanted(old)
+            && is_on_worker(old)
+            && pinned.is_some()
+            && old.node_id.parse().ok() == pinned
+    };
+    if others.iter().any(may_write) || has_earlier_writer(tables, new) {
+        return Start::AfterStop(now.next_second());
+    }
+    if others.iter().any(|old| is_leaving(old)) {
+        let service = tables.get_text::<Service>(&new.service_id);
+        return match service.is_some_and(|service| UpdatePlan::of(service).start_first) {
+            true => Start::Now,
+            false => Start::AfterStop(now.after(STOP_TIMEOUT)),
+        };
+    }
+    // The predecessor is told later than the new task is made if it moves, or was leaving.
+    let told = others.iter().filter(|old| stopping(old)).map(|old| updated_at(old)).max();
     let told = told.map_or(created, |told| told.max(created));
     let since = if told > now.after(STOP_TIMEOUT) { started } else { told.max(started) };
     let limit = since.after(STOP_TIMEOUT);

@@ -8,20 +8,25 @@ use rand::RngCore;
 use skep_objects::{
     cluster,
     service::is_job,
-    task::{ended_by_itself, has_ended, has_failed, id, is_of_job, is_wanted, state},
+    sticky::is_sticky,
+    task::{ended_by_itself, has_ended, has_failed, id, is_of_job, is_on_worker, is_wanted, state},
 };
 use skep_proto::{
     moves::TaskMove,
     prost_types::Timestamp,
     swarmkit::{Service, Task, TaskState, service_spec::Mode, update_status::UpdateState},
 };
+use skep_resources::job_schedule::is_idle;
 use skep_store::Tables;
 
 use super::{
     change::Change,
     dirty::is_dirty,
+    job_run::retired_state,
+    leaving,
     nodes::{Eligibility, eligibility, is_unavailable, job_eligibility, waits_until},
     restart::{Start, count_restarts, is_stopping, may_restart, node_of, start},
+    sticky,
     task::{Slot, SlotId, new_task, tasks_at},
     unix_micros::UnixMicros,
     update::config::{UpdatePlan, is_paused},
@@ -97,8 +102,13 @@ impl<'a> SlotState<'a> {
             return decision;
         }
         let mut decision = Decision::default();
-        for task in self.outdated.iter().filter(|t| t.desired_state < TaskState::Remove as i32) {
-            decision.desire(task, TaskState::Remove);
+        for task in &self.outdated {
+            if let Some(state) = retired_state(self.tables, self.service, task) {
+                decision.desire(task, state);
+            }
+        }
+        if is_idle(self.tables, self.service) {
+            return decision;
         }
         let waits = self.tasks.iter().filter(|task| is_wanted(task));
         if let Some(until) = waits.filter_map(|task| self.waits_for_node(task)).min() {
@@ -188,10 +198,17 @@ impl<'a> SlotState<'a> {
         let running = |task: &&Arc<Task>| {
             state(task) >= TaskState::Assigned as i32 && !has_ended(task) && !self.is_lost(task)
         };
-        let desired = match self.tasks.iter().any(running) {
+        // That of a sticky slot may run again when its node is back.
+        let may_write = || {
+            self.tasks.iter().any(|task| is_on_worker(task)) && is_sticky(self.tables, self.service)
+        };
+        let desired = match self.tasks.iter().any(running) || may_write() {
             true => TaskState::Ready,
             false => TaskState::Running,
         };
+        if desired == TaskState::Ready && may_write() {
+            decision.again(self.now.into());
+        }
         let task = self.create(desired, rng, &mut decision);
         (decision, Some(task))
     }
@@ -255,6 +272,11 @@ impl<'a> SlotState<'a> {
         task.desired_state = TaskState::Ready.into();
         let mut stopped = Task::clone(newest);
         stopped.desired_state = TaskState::Shutdown.into();
+        stopped
+            .annotations
+            .get_or_insert_default()
+            .labels
+            .extend(leaving::label_for(self.tables, newest));
         let mut before = self.others(newest);
         let stopped = Arc::new(stopped);
         before.push(&stopped);
@@ -278,6 +300,7 @@ impl<'a> SlotState<'a> {
         let mut earlier = self.tasks.iter().chain(&self.outdated);
         if earlier.any(|task| is_stopping(task, node_of(task, self.tables)))
             && !UpdatePlan::of(self.service).start_first
+            || sticky::has_earlier_writer(self.tables, &task)
         {
             task.desired_state = TaskState::Ready.into();
             decision.again(self.now.into());
@@ -319,6 +342,7 @@ impl<'a> SlotState<'a> {
         let cluster = cluster::get(self.tables).map(|cluster| &**cluster);
         let mut task = new_task(cluster, self.service, self.at.slot, self.now, rng);
         count_restarts(&mut task, &self.tasks, self.now.into());
+        sticky::pin(self.tables, self.service, &mut task);
         task
     }
 
@@ -362,8 +386,7 @@ impl<'a> SlotState<'a> {
     /// The other tasks of the slot. They count as earlier ones, whatever the clocks of their creators said.
     fn others(&self, task: &Task) -> Vec<&'a Arc<Task>> {
         // Tasks of earlier runs of a job matter only until they have stopped.
-        let earlier_runs =
-            self.outdated.iter().filter(|other| other.desired_state == TaskState::Remove as i32);
+        let earlier_runs = self.outdated.iter().filter(|other| !is_wanted(other));
         earlier_runs.chain(&self.tasks).copied().filter(|other| other.id != task.id).collect()
     }
 }

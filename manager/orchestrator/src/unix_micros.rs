@@ -19,6 +19,11 @@ impl UnixMicros {
         UnixMicros(self.0.saturating_add(i64::try_from(time.as_micros()).unwrap_or(i64::MAX)))
     }
 
+    /// The next whole second. Timers that repeat at such times fall together, so they do not add up.
+    pub(super) fn next_second(self) -> UnixMicros {
+        UnixMicros((self.0 / 1_000_000).saturating_add(1).saturating_mul(1_000_000))
+    }
+
     /// The time since an earlier timestamp; zero if that one is later.
     pub(super) fn since(self, earlier: UnixMicros) -> Duration {
         Duration::from_micros(u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0))

@@ -7,13 +7,17 @@
 
 #![forbid(unsafe_code)]
 
+pub mod canary;
 pub mod deployment;
+pub mod job_schedule;
 mod read;
+pub mod revision;
 pub mod settings;
+pub mod sticky;
 mod write;
 
 pub use read::{ReadError, changed, decode, get, list, select, stored};
-pub use write::{Write, extension, put, remove};
+pub use write::{Write, delete, extension, put, remove, save};
 
 /// The beginning of the names of all kinds. The generic rpcs for resources and extensions cannot write them.
 pub const KIND_PREFIX: &str = "skep.";

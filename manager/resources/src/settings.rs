@@ -7,7 +7,12 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use skep_input::duration::duration_text;
-use skep_objects::cluster::{self, dead_manager_after};
+use skep_objects::{
+    cluster::{
+        self, PROMETHEUS_URL_LABEL, STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL, dead_manager_after,
+    },
+    labels::boolean,
+};
 use skep_proto::{
     dead_managers::DEAD_AFTER_LABEL,
     lost_nodes::{AT_ONCE_LABEL, LostNodeLimits, NodeShare, PER_MINUTE_LABEL},
@@ -16,7 +21,7 @@ use skep_proto::{
 };
 use skep_store::{StoreError, Tables, Tx};
 
-use crate::{Typed, get, is_reserved, put};
+use crate::{Typed, get, is_reserved, save};
 
 /// There is one object of this kind.
 const KEY: [&str; 0] = [];
@@ -26,7 +31,7 @@ type Labels = BTreeMap<String, String>;
 impl Typed for ClusterSettings {
     const KIND: &'static str = "skep.cluster-settings";
     const MESSAGE: &'static str = "skep.v1.ClusterSettings";
-    const VERSION: u32 = 1;
+    const VERSION: u32 = 2;
 
     fn key(&self) -> Vec<String> {
         Vec::new()
@@ -38,13 +43,16 @@ pub fn current(tables: &Tables) -> ClusterSettings {
     let spec = cluster::get(tables).and_then(|cluster| cluster.spec.as_ref());
     let labelled = spec.map(from_labels).unwrap_or_default();
     let Ok(Some(stored)) = get::<ClusterSettings>(tables, &KEY) else { return labelled };
-    if !lacks_a_limit(&stored, &labelled) {
+    if !lacks_a_setting(&stored, &labelled) {
         return labelled;
     }
     ClusterSettings {
         lost_nodes_at_once: labelled.lost_nodes_at_once.or(stored.lost_nodes_at_once),
         lost_nodes_per_minute: labelled.lost_nodes_per_minute.or(stored.lost_nodes_per_minute),
         dead_manager_after: labelled.dead_manager_after.or(stored.dead_manager_after),
+        sticky_default: labelled.sticky_default.or(stored.sticky_default),
+        swarm_cronjob: labelled.swarm_cronjob.or(stored.swarm_cronjob),
+        prometheus_url: labelled.prometheus_url.or(stored.prometheus_url),
     }
 }
 
@@ -66,10 +74,10 @@ pub fn demote_after(settings: &ClusterSettings) -> Option<Duration> {
 }
 
 /// Adds Skep's labels of `old` to `new`, if the client has replaced all labels. `skep swarm update` removes some of Skep's labels,
-/// but never a limit, and changes no other label.
+/// but never a limit, a switch or the URL, and changes no other label.
 pub fn keep_replaced_labels(old: &ClusterSpec, new: &mut ClusterSpec) {
     let others = |spec| labels(spec).filter(|(key, _)| !is_reserved(key));
-    if others(old).ne(others(new)) || lacks_a_limit(&from_labels(old), &from_labels(new)) {
+    if others(old).ne(others(new)) || lacks_a_setting(&from_labels(old), &from_labels(new)) {
         keep_labels(old, new);
     }
 }
@@ -109,12 +117,15 @@ fn store(tx: &mut Tx, settings: &ClusterSettings) -> Result<(), StoreError> {
         return Ok(());
     }
     // The object of a newer version stays. Its next leader reads the labels, as after any older one.
-    put(tx, settings).map_or(Ok(()), |write| write.apply(tx))
+    save(tx, settings)
 }
 
-fn lacks_a_limit(old: &ClusterSettings, new: &ClusterSettings) -> bool {
+fn lacks_a_setting(old: &ClusterSettings, new: &ClusterSettings) -> bool {
     old.lost_nodes_at_once.is_some() && new.lost_nodes_at_once.is_none()
         || old.lost_nodes_per_minute.is_some() && new.lost_nodes_per_minute.is_none()
+        || old.sticky_default.is_some() && new.sticky_default.is_none()
+        || old.swarm_cronjob.is_some() && new.swarm_cronjob.is_none()
+        || old.prometheus_url.is_some() && new.prometheus_url.is_none()
 }
 
 fn labels(spec: &ClusterSpec) -> impl Iterator<Item = (&String, &String)> {
@@ -131,10 +142,15 @@ fn from_labels(spec: &ClusterSpec) -> ClusterSettings {
         Some(NodeLimit { limit: Some(limit) })
     };
     let after = dead_manager_after(spec).ok().flatten();
+    let text = |label: &str| spec.annotations.as_ref()?.labels.get(label);
+    let switch = |label: &str| boolean(text(label)?).ok();
     ClusterSettings {
         lost_nodes_at_once: limit(AT_ONCE_LABEL),
         lost_nodes_per_minute: limit(PER_MINUTE_LABEL),
         dead_manager_after: after.and_then(|after| after.try_into().ok()),
+        sticky_default: switch(STICKY_DEFAULT_LABEL),
+        swarm_cronjob: switch(SWARM_CRONJOB_LABEL),
+        prometheus_url: text(PROMETHEUS_URL_LABEL).cloned(),
     }
 }
 
@@ -144,6 +160,9 @@ fn to_labels(settings: &ClusterSettings) -> Labels {
         (AT_ONCE_LABEL, at_once.map(|share| share.to_string())),
         (PER_MINUTE_LABEL, per_minute.map(|share| share.to_string())),
         (DEAD_AFTER_LABEL, demote_after(settings).map(duration_text)),
+        (STICKY_DEFAULT_LABEL, settings.sticky_default.map(|is_on| is_on.to_string())),
+        (SWARM_CRONJOB_LABEL, settings.swarm_cronjob.map(|is_on| is_on.to_string())),
+        (PROMETHEUS_URL_LABEL, settings.prometheus_url.clone()),
     ];
     values.into_iter().filter_map(|(label, value)| Some((label.to_owned(), value?))).collect()
 }

@@ -56,6 +56,16 @@ pub fn remove<T: Typed>(tables: &Tables, key: &[impl AsRef<str>]) -> Option<Writ
     stored::<T>(tables, key).map(|resource| Write::Remove(resource.clone()))
 }
 
+/// Creates or replaces an object in a transaction. One of a newer version stays.
+pub fn save<T: Typed>(tx: &mut Tx, object: &T) -> Result<(), StoreError> {
+    put(tx, object).map_or(Ok(()), |write| write.apply(tx))
+}
+
+/// Removes the object with this key in a transaction, if there is one.
+pub fn delete<T: Typed>(tx: &mut Tx, key: &[impl AsRef<str>]) -> Result<(), StoreError> {
+    remove::<T>(tx, key).map_or(Ok(()), |write| write.apply(tx))
+}
+
 /// The extension that registers a kind. It must exist before the first resource of the kind.
 pub fn extension(kind: &str) -> Extension {
     Extension {

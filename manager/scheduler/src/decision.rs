@@ -2,10 +2,15 @@
 
 use std::sync::Arc;
 
-use skep_objects::task::{STOPPED_UNASSIGNED, is_wanted, state};
+use skep_objects::{
+    names,
+    sticky::is_sticky,
+    task::{STOPPED_UNASSIGNED, is_wanted, state},
+};
 use skep_proto::{
     ids::{NodeId, TaskId},
-    swarmkit::{GenericResource, Node, Task, TaskState, TaskStatus},
+    sticky::{pin, pinned_node},
+    swarmkit::{GenericResource, Node, Service, Task, TaskState, TaskStatus},
 };
 use skep_store::{Object, StoreError, Tx};
 
@@ -45,6 +50,15 @@ pub enum Decision {
     },
 }
 
+/// What became of a decision that still held.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// It was written.
+    Written,
+    /// The task was pinned to another node instead, which its sticky slot has got meanwhile.
+    Pinned,
+}
+
 /// Why a decision was not written.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
@@ -67,7 +81,7 @@ impl Decision {
     }
 
     /// Writes it, if it still holds.
-    pub fn write(&self, tx: &mut Tx) -> Result<(), WriteError> {
+    pub fn write(&self, tx: &mut Tx) -> Result<Outcome, WriteError> {
         let id = self.task();
         let stale = || WriteError::Stale(id);
         let task = tx.get::<Task>(&id).filter(|task| is_pending(task)).ok_or_else(stale)?;
@@ -82,8 +96,21 @@ impl Decision {
                 let unchanged = tx.get::<Node>(node).is_some_and(|node| {
                     version_of(node) == *node_version && node_accepts_tasks(node)
                 });
-                if !unchanged {
+                if !unchanged || pinned_node(task).is_some_and(|pinned| pinned != *node) {
                     return Err(stale());
+                }
+                let service = tx
+                    .get_text::<Service>(&task.service_id)
+                    .filter(|service| is_sticky(tx, service));
+                if let Some(name) = service.map(|service| names::service(service).to_owned()) {
+                    let (slot, is_pinned) = (task.slot, pinned_node(task).is_some());
+                    let recorded = skep_resources::sticky::get(tx, &name, slot)
+                        .and_then(|record| record.node_id.parse().ok());
+                    if !is_pinned && recorded.is_some_and(|recorded: NodeId| recorded != *node) {
+                        tx.modify::<Task>(&id, |task| pin(task, recorded))?;
+                        return Ok(Outcome::Pinned);
+                    }
+                    skep_resources::sticky::set(tx, &name, slot, Some(*node))?;
                 }
                 let message = if *preassigned { CONFIRMED } else { ASSIGNED };
                 tx.modify::<Task>(&id, |task| {
@@ -121,7 +148,7 @@ impl Decision {
                 })?;
             }
         }
-        Ok(())
+        Ok(Outcome::Written)
     }
 }
 

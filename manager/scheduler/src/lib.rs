@@ -51,7 +51,7 @@ const WRITES_MAX: usize = 4;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// A written pass, with the result of each decision.
-type Written = Vec<(Decision, Result<(), UpdateError<decision::WriteError>>)>;
+type Written = Vec<(Decision, Result<decision::Outcome, UpdateError<decision::WriteError>>)>;
 
 /// Schedules while this manager leads. Never returns; safe to drop: the next leader continues from the store.
 pub async fn run(store: Store, clock: Clock) {
@@ -137,20 +137,25 @@ impl Scheduler {
         Ok(())
     }
 
+    /// Takes an assignment back, and continues with the task as it is stored.
+    fn revert(&mut self, decision: &Decision) {
+        let Decision::Assign { task: id, .. } = *decision else { return };
+        self.state.revert(id);
+        if let Some(task) = self.store.view().get::<Task>(&id) {
+            self.state.put_task(id, task, self.clock.now());
+        }
+    }
+
     /// Reverts decisions that were not written.
     fn settle(&mut self, written: Option<Written>) -> Result<(), Stopped> {
         // The write panicked, so its outcome is unknown.
         for (decision, result) in written.ok_or(Stopped::Refused)? {
             match result {
-                Ok(()) => {}
+                Ok(decision::Outcome::Written) => {}
+                Ok(decision::Outcome::Pinned) => self.revert(&decision),
                 Err(UpdateError::Aborted(error)) => {
                     tracing::debug!(%error, "scheduling decision discarded");
-                    if let Decision::Assign { task: id, .. } = decision {
-                        self.state.revert(id);
-                        if let Some(task) = self.store.view().get::<Task>(&id) {
-                            self.state.put_task(id, task, self.clock.now());
-                        }
-                    }
+                    self.revert(&decision);
                 }
                 Err(error @ (UpdateError::Refused(_) | UpdateError::Unknown)) => {
                     tracing::debug!(%error, "scheduling decisions were not written");

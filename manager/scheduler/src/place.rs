@@ -10,6 +10,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use skep_objects::names::hostname;
 use skep_proto::{
     ids::{NodeId, TaskId},
     swarmkit::GenericResource,
@@ -163,29 +164,40 @@ impl SchedulerState {
     /// Asks the nodes of preassigned tasks.
     fn confirm_preassigned(&mut self, out: &mut Vec<Decision>) {
         for task in std::mem::take(&mut self.due) {
-            let Some(TrackedTask::Preassigned { spec, node, status_text }) =
+            let Some(TrackedTask::Preassigned { spec, node, is_pinned, status_text }) =
                 self.tasks.get_mut(&task)
             else {
                 continue;
             };
-            let Some(index) = self.nodes.index_of(node) else { continue };
-            let Some(info) = self.nodes.get(index) else { continue };
-            let (spec, node_id) = (spec.clone(), *node);
+            let mut wait = |text: String| {
+                if *status_text != text {
+                    status_text.clone_from(&text);
+                    out.push(Decision::Wait { task, text: Arc::from(text) });
+                }
+            };
+            let found =
+                self.nodes.index_of(node).and_then(|index| Some((index, self.nodes.get(index)?)));
+            let Some((index, info)) = found else {
+                if *is_pinned {
+                    wait("the node that has its data was removed".to_owned());
+                }
+                continue;
+            };
+            let (spec, node_id, is_pinned) = (spec.clone(), *node, *is_pinned);
             let counts = spec.service.and_then(|service| self.services.get(&service));
             let of_service = counts.and_then(|c| c.get(&index)).copied().unwrap_or(0);
             let static_failure = static_failure(&spec.requirements, info);
             match first_failure(&spec.requirements, info, of_service, static_failure) {
-                Some(filter) => {
-                    let text = filter.status_text(1);
-                    if *status_text != text {
-                        status_text.clone_from(&text);
-                        out.push(Decision::Wait { task, text: Arc::from(text) });
-                    }
-                }
+                Some(filter) if is_pinned => wait(format!(
+                    "waiting for node {}, which has its data ({})",
+                    hostname(info.object()),
+                    filter.status_text(1)
+                )),
+                Some(filter) => wait(filter.status_text(1)),
                 None => {
                     let claimed = info.offer(&spec.requirements.reservation);
                     let version = version_of(info.object());
-                    out.push(assign(task, node_id, version, &claimed, true));
+                    out.push(assign(task, node_id, version, &claimed, !is_pinned));
                     if let Some(tasks) = self.preassigned.get_mut(&node_id) {
                         tasks.remove(&task);
                         if tasks.is_empty() {

@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::SystemTime};
 
-use skep_proto::swarmkit::Task;
+use skep_proto::{sticky::required_node, swarmkit::Task};
 
 use super::{
     filter::Filter,
@@ -40,7 +40,7 @@ pub fn waits_for_predecessor(
 }
 
 fn finds_node(state: &SchedulerState, task: &Task, spec: &GroupSpec) -> bool {
-    let only = task.node_id.parse().ok().map(|node| state.nodes().index_of(&node));
+    let only = required_node(task).map(|node| state.nodes().index_of(&node));
     state.nodes().iter().any(|(index, node)| {
         let of_service = state.of_service(spec.service, index);
         only.is_none_or(|only| only == Some(index))

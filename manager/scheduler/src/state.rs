@@ -13,6 +13,7 @@ use skep_objects::task::{self, ended_by_itself, is_wanted};
 use skep_proto::{
     ids::{Id, NodeId, TaskId},
     moves::TaskMove,
+    sticky::required_node,
     swarmkit::{Node, Task, TaskState},
 };
 use skep_store::{Commit, Event, Tables};
@@ -40,12 +41,14 @@ pub(super) enum TrackedTask {
         /// Its place in the queue.
         slot: u64,
     },
-    /// It waits for the node that it came with.
+    /// It waits for the node that it came with, or is pinned to.
     Preassigned {
         /// Its group.
         spec: Arc<GroupSpec>,
         /// Its node.
         node: NodeId,
+        /// Whether it is only pinned to the node.
+        is_pinned: bool,
         /// Its current status text.
         status_text: String,
     },
@@ -171,6 +174,7 @@ impl SchedulerState {
             self.forget(task);
         }
         self.nodes.remove(&id);
+        self.due.extend(self.preassigned.get(&id).into_iter().flatten());
         self.failures.forget_node(index);
         self.changed_nodes.insert(index);
     }
@@ -217,7 +221,6 @@ impl SchedulerState {
 
     /// A task that needs a node, or to be stopped before it has one.
     fn put_pending(&mut self, id: TaskId, task: &Task) {
-        let known = self.tasks.contains_key(&id);
         if !is_wanted(task) {
             self.forget(id);
             // The orchestrator deletes tasks that should be removed.
@@ -226,18 +229,25 @@ impl SchedulerState {
             }
             return;
         }
-        if known {
-            return;
+        let required = required_node(task);
+        match self.tasks.get(&id) {
+            Some(TrackedTask::Preassigned { node, .. }) if required == Some(*node) => return,
+            Some(TrackedTask::Queued { .. }) if required.is_none() => return,
+            // It was pinned or released.
+            Some(_) => self.forget(id),
+            None => {}
         }
         let spec = self.join_group(id, task);
-        match task.node_id.parse::<NodeId>() {
-            Ok(node) => {
+        match required {
+            Some(node) => {
                 self.preassigned.entry(node).or_default().insert(id);
                 self.due.insert(id);
                 let status_text = task.status.as_ref().map(|s| s.err.clone()).unwrap_or_default();
-                self.tasks.insert(id, TrackedTask::Preassigned { spec, node, status_text });
+                let is_pinned = task.node_id.is_empty();
+                self.tasks
+                    .insert(id, TrackedTask::Preassigned { spec, node, is_pinned, status_text });
             }
-            Err(_) => {
+            None => {
                 let key = spec.key;
                 self.tasks.insert(id, TrackedTask::Queued { spec, slot: task.slot });
                 let waits = self.waiting.contains(&key);

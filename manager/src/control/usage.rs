@@ -1,8 +1,10 @@
 //! Who uses a secret, config or network: what is used is not removed.
 
+use std::sync::Arc;
+
 use skep_objects::task::is_alive;
 use skep_proto::swarmkit::{Service, Task};
-use skep_store::{By, Tables};
+use skep_store::{By, Object as _, Tables};
 
 /// As many users are named in a text; more would not help who reads it.
 const USERS_NAMED_MAX: usize = 5;
@@ -28,9 +30,14 @@ pub(super) fn following(tables: &Tables, reference: By) -> Option<String> {
     Some(format!("the following {what}{plural}: {names}"))
 }
 
-/// The names of the services that refer to it.
+/// The names of the services that refer to it. While canaries run, the stable spec counts too: tasks restart with it.
 fn services(tables: &Tables, reference: By) -> impl Iterator<Item = &str> {
-    tables.find::<Service>(reference).map(|service| {
+    let current = tables.find::<Service>(reference.clone());
+    let is_stable_user = move |service: &&Arc<Service>| {
+        let stable = Service { spec: service.previous_spec.clone(), ..Service::default() };
+        stable.matches(&reference) && !service.matches(&reference)
+    };
+    current.chain(skep_resources::canary::services(tables).filter(is_stable_user)).map(|service| {
         let annotations = service.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
         annotations.map_or(service.id.as_str(), |annotations| &annotations.name)
     })

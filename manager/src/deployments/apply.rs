@@ -5,11 +5,13 @@ use skep_deployer::{
     Write,
     payload::{Kind, Payload, StoredPayload},
 };
+use skep_objects::cron::is_scheduled;
+use skep_orchestrator::revisions::REVISION_BYTES_MAX;
 use skep_proto::{
     ids::Id,
-    swarmkit::{Config, Secret, Service, ServiceSpec},
+    swarmkit::{Config, Secret, Service},
 };
-use skep_store::{BATCH_CHANGES_MAX, PROPOSAL_BYTES_MAX, StoreError, Tx};
+use skep_store::{BATCH_CHANGES_MAX, PROPOSAL_BYTES_MAX, StoreError, Tables, Tx};
 
 use super::Deployer;
 use crate::control::{errors::ControlError, network, payload, service, validate, wanted};
@@ -79,7 +81,10 @@ fn size(write: &Write) -> usize {
         }
         Write::RemovePayload(stored) => of_payload(&stored.payload),
         Write::CreateService(spec) => 2 * spec.encoded_len(),
-        Write::UpdateService(service, spec) => service.encoded_len() + 2 * spec.encoded_len(),
+        // With the revision that it adds, and the one that it removes.
+        Write::UpdateService(service, spec) | Write::RevertService(service, spec) => {
+            2 * (service.encoded_len() + spec.encoded_len()) + REVISION_BYTES_MAX
+        }
         Write::RemoveService(service) => service.encoded_len(),
         Write::Resource(write) => write.resource().encoded_len(),
         Write::Optional(write) => size(write),
@@ -117,7 +122,16 @@ fn apply_one(tx: &mut Tx, write: &Write, rng: &mut StdRng) -> Result<(), Control
         Write::CreateService(spec) => {
             drop(service::insert(tx, id(), validate::service_spec(&Some(spec.clone()))?)?)
         }
-        Write::UpdateService(seen, spec) => update_service(tx, seen, spec)?,
+        Write::UpdateService(seen, spec) => drop(service::replace(
+            tx,
+            unchanged(tx, seen)?,
+            validate::service_spec(&Some(spec.clone()))?,
+        )?),
+        Write::RevertService(seen, spec) => drop(service::revert(
+            tx,
+            unchanged(tx, seen)?,
+            validate::service_spec(&Some(spec.clone()))?,
+        )?),
         Write::RemoveService(old) => service::delete(tx, &old.id)?,
         Write::Resource(write) => write.apply(tx)?,
         Write::Optional(write) => {
@@ -129,11 +143,14 @@ fn apply_one(tx: &mut Tx, write: &Write, rng: &mut StdRng) -> Result<(), Control
     Ok(())
 }
 
-/// Control loops change the status of a service all the time; only a new spec or a new run of a job is a conflict.
-fn update_service(tx: &mut Tx, seen: &Service, spec: &ServiceSpec) -> Result<(), ControlError> {
-    let mut current = Service::clone(wanted(tx, &seen.id)?);
-    if (current.spec_version, current.job_status) != (seen.spec_version, seen.job_status) {
+/// The service to update. Control loops change its status all the time; only a new spec, or a new run of a job without a
+/// schedule, makes the update fail as a conflict.
+fn unchanged(tables: &Tables, seen: &Service) -> Result<Service, ControlError> {
+    let mut current = Service::clone(wanted(tables, &seen.id)?);
+    if current.spec_version != seen.spec_version
+        || current.job_status != seen.job_status && !is_scheduled(seen)
+    {
         current.meta = seen.meta;
     }
-    service::replace(tx, current, validate::service_spec(&Some(spec.clone()))?).map(drop)
+    Ok(current)
 }

@@ -7,7 +7,7 @@ mod apply;
 mod run;
 mod service;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod validate;
 
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! The list of the leader's control loops.
 
 use super::{LeaderServices, ManagerContext, dead_managers, lifecycle::Loop, raft_timing};
-use crate::{backup::former_members, keys, logs, roles};
+use crate::{backup::former_members, keys, logs, roles, workloads::prometheus};
 
 /// The loops of one leadership, one per line. A loop gets the time and random numbers only from its arguments.
 #[rustfmt::skip]
@@ -25,6 +25,9 @@ pub(super) fn all(context: &ManagerContext) -> Vec<Loop> {
         Loop::new("orchestrator", skep_orchestrator::run(store(), allocator.cache(), clock(), rng())),
         Loop::spawned("deployments", deployer.clone().run()),
         Loop::new("rebalance-on-return", skep_orchestrator::rebalance_on_return(store(), clock())),
+        Loop::new("update-supervisor", skep_orchestrator::supervise_updates(store(), prometheus::queries())),
+        Loop::new("scheduled-jobs", skep_cron::run(store(), clock())),
+        Loop::new("obsolete-records", skep_orchestrator::remove_obsolete_records(store())),
         Loop::new("scheduler", skep_scheduler::run(store(), clock())),
         Loop::new("constraint-enforcer", skep_scheduler::enforcer::run(store())),
         Loop::new("certificate-signer", authority.clone().sign()),

@@ -7,6 +7,7 @@ use skep_diagnosis::finding::shortened;
 use skep_objects::{
     names,
     service::{is_global, is_job},
+    sticky::is_sticky,
 };
 use skep_orchestrator::{cancel, is_rebalanced, mark, rebalance};
 use skep_proto::{
@@ -91,8 +92,9 @@ impl Moves for MovesService {
         let now = self.clock.now();
         let planned = self.queries.run(move |view| {
             let stays = |id: &ServiceId| {
-                !leave_data_behind
-                    && view.get::<Service>(id).is_some_and(|own| has_data_to_leave(own))
+                let has_data =
+                    |own: &Arc<Service>| has_data_to_leave(own) && !is_sticky(&view, own);
+                !leave_data_behind && view.get::<Service>(id).is_some_and(has_data)
             };
             let (staying, services): (Vec<_>, Vec<_>) =
                 services(&view, &service_ids)?.into_iter().partition(stays);
@@ -198,7 +200,7 @@ fn has_data_to_leave(service: &Service) -> bool {
 
 /// The services that were left alone: those of `asked` that are being updated, and those `with_data`.
 fn notes(tables: &Tables, asked: &[ServiceId], with_data: &[ServiceId]) -> Vec<String> {
-    let note = |ids: &[ServiceId], applies: fn(&Service) -> bool, reason: &str| {
+    let note = |ids: &[ServiceId], applies: &dyn Fn(&Service) -> bool, reason: &str| {
         let services = ids
             .iter()
             .filter_map(|id| tables.get::<Service>(id))
@@ -207,9 +209,11 @@ fn notes(tables: &Tables, asked: &[ServiceId], with_data: &[ServiceId]) -> Vec<S
         (!names.is_empty()).then(|| format!("left alone, because {reason}: {}", shortened(&names)))
     };
     let updated =
-        note(asked, skep_orchestrator::is_being_updated, "an update is in progress or paused");
+        note(asked, &skep_orchestrator::is_being_updated, "an update is in progress or paused");
     let reason = "a local volume or bind mount would stay behind (--leave-data-behind moves them)";
-    updated.into_iter().chain(note(with_data, |_| true, reason)).collect()
+    let sticky =
+        note(asked, &|service| is_sticky(tables, service), "sticky slots stay on their nodes");
+    updated.into_iter().chain(note(with_data, &|_| true, reason)).chain(sticky).collect()
 }
 
 fn told(tables: &Tables, planned: &skep_scheduler::rebalance::PlannedMove) -> PlannedMove {

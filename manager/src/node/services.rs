@@ -8,6 +8,7 @@ use skep_proto::{
         moves_server::MovesServer, networks_server::NetworksServer, pairing_server::PairingServer,
         raft_admin_server::RaftAdminServer, scheduling_server::SchedulingServer,
         sessions_server::SessionsServer, summaries_server::SummariesServer,
+        workloads_server::WorkloadsServer,
     },
     swarmkit::{
         ca_server::CaServer, control_server::ControlServer, dispatcher_server::DispatcherServer,
@@ -30,6 +31,7 @@ use crate::{
     pairing::PairingService,
     scheduling::SchedulingService,
     watch::WatchService,
+    workloads::WorkloadsService,
 };
 
 /// For other nodes.
@@ -100,6 +102,11 @@ fn common(
             context.group.clone(),
         )))
         .add_service(MovesServer::new(MovesService::new(
+            context.store.clone(),
+            context.group.clone(),
+            context.clock.clone(),
+        )))
+        .add_service(WorkloadsServer::new(WorkloadsService::new(
             context.store.clone(),
             context.group.clone(),
             context.clock.clone(),

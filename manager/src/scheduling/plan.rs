@@ -6,14 +6,15 @@ use std::{collections::HashMap, sync::Arc, time::SystemTime};
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_objects::names;
 use skep_orchestrator::{
-    PredictedSlot, SlotChange, predict,
+    PredictedSlot, SlotChange, predict, sticky,
     task::{Slot, new_task},
 };
 use skep_proto::{
     ids::{NodeId, TaskId},
     prost_types::Timestamp,
     skep::{PlacementExplanation, PlanResponse, PlannedAction, PlannedTask},
-    swarmkit::{Node, Service, Task, TaskState, TaskStatus, update_config::UpdateOrder},
+    sticky::required_node,
+    swarmkit::{Node, Service, Task, TaskState, TaskStatus},
 };
 use skep_scheduler::{
     Decision, GroupKey, GroupSpec, STOP_FIRST, SchedulerState, explain_placement,
@@ -22,6 +23,7 @@ use skep_scheduler::{
 use skep_store::Tables;
 
 use super::explain::reach;
+use crate::workloads;
 
 /// Tasks listed in one plan.
 const TASKS_LISTED_MAX: usize = 1_000;
@@ -81,6 +83,7 @@ pub fn plan(tables: &Tables, service: &Service, now: SystemTime) -> PlanResponse
         notes: notes(&state, service, waiting.len(), never_starts),
         tasks: Vec::new(),
     };
+    response.notes.extend(workloads::notes::of_plan(tables, service, response.replaced, now));
     steps.truncate(TASKS_LISTED_MAX);
     response.tasks = steps.iter().map(|step| planned(tables, step, &placed)).collect();
     response
@@ -96,6 +99,7 @@ fn steps(tables: &Tables, service: &Service) -> Vec<Step> {
             let mut task = new_task(None, service, predicted.slot, Timestamp::default(), &mut rng);
             task.status =
                 Some(TaskStatus { state: TaskState::Pending.into(), ..Default::default() });
+            sticky::pin(tables, service, &mut task);
             Some((task.id.parse().ok()?, task))
         });
         let PredictedSlot { change, slot, task: old } = predicted;
@@ -141,8 +145,7 @@ fn place(
 }
 
 fn starts_first(service: &Service) -> bool {
-    let update = service.spec.as_ref().and_then(|spec| spec.update.as_ref());
-    update.is_some_and(|update| update.order() == UpdateOrder::StartFirst)
+    service.spec.as_ref().is_some_and(skep_objects::service::starts_first)
 }
 
 /// Stops the old tasks of those that found a node, which may make room for more. The others go on.
@@ -182,7 +185,7 @@ fn settle(state: &mut SchedulerState, placed: &mut HashMap<TaskId, NodeId>, now:
 
 fn explanation(state: &SchedulerState, task: &Task) -> Option<PlacementExplanation> {
     let key = GroupKey::of(task, task.id.parse().ok()?);
-    let only = task.node_id.parse().ok().and_then(|node| state.nodes().index_of(&node));
+    let only = required_node(task).and_then(|node| state.nodes().index_of(&node));
     Some(explain_placement(state, &GroupSpec::of(task, key), only))
 }
 

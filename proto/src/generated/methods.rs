@@ -99,4 +99,11 @@ pub static METHODS: &[Method] = &[
     Method { path: "/skep.v1.Sessions/ResumeAssignments", client_streaming: false, server_streaming: true, access: Access { insecure: false, worker: true, manager: true } },
     Method { path: "/skep.v1.Sessions/ResumeSession", client_streaming: false, server_streaming: true, access: Access { insecure: false, worker: true, manager: true } },
     Method { path: "/skep.v1.Summaries/WatchSummaries", client_streaming: false, server_streaming: true, access: Access { insecure: false, worker: false, manager: true } },
+    Method { path: "/skep.v1.Workloads/AbortCanaries", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
+    Method { path: "/skep.v1.Workloads/ListRevisions", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
+    Method { path: "/skep.v1.Workloads/ListRuns", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
+    Method { path: "/skep.v1.Workloads/PromoteCanaries", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
+    Method { path: "/skep.v1.Workloads/ReleaseSlots", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
+    Method { path: "/skep.v1.Workloads/RestoreRevision", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
+    Method { path: "/skep.v1.Workloads/StartRun", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
 ];

@@ -129,6 +129,16 @@ fn describe_service(service: &Service) -> String {
             .flat_map(|endpoint| &endpoint.ports)
             .map(|port| format!("{:?} port", port.publish_mode())),
     );
+    let labels = service.annotations().into_iter().flat_map(|annotations| &annotations.labels);
+    words.extend(
+        labels.filter_map(|(key, value)| Some(format!("{}={value}", key.strip_prefix("skep.")?))),
+    );
+    words.extend(
+        service
+            .job_status
+            .and_then(|status| status.job_iteration)
+            .map(|run| format!("iteration {}", run.index)),
+    );
     words.extend(service.update_status.as_ref().map(|status| status.message.clone()));
     format!("service {}: {}", service.name().unwrap_or_default(), words.join(", "))
 }

@@ -1,7 +1,11 @@
 //! After all services are removed, nothing of them is left: in the store or on a worker.
 
 use skep_objects::names::hostname;
-use skep_proto::swarmkit::{Node, Service, Task};
+use skep_proto::{
+    skep::{Canary, JobSchedule, ServiceRevision},
+    swarmkit::{Node, Resource, Service, Task},
+};
+use skep_resources::Typed as _;
 
 use super::change::describe_task;
 use crate::world::World;
@@ -13,6 +17,12 @@ pub fn check(world: &World) -> Result<(), String> {
     }
     if let Some(task) = tables.all::<Task>().next() {
         return Err(format!("{} is left", describe_task(tables, task)));
+    }
+    let mut kinds = tables.all::<Resource>().map(|resource| resource.kind.as_str());
+    if let Some(kind) =
+        kinds.find(|kind| [Canary::KIND, JobSchedule::KIND, ServiceRevision::KIND].contains(kind))
+    {
+        return Err(format!("an object of the kind {kind} is left"));
     }
     for node in tables.all::<Node>() {
         let mut networks =

@@ -5,12 +5,14 @@ use std::{collections::BTreeSet, sync::Arc};
 use skep_deployer::history::{History, is_unfinished};
 use skep_manager::node::Manager;
 use skep_objects::{
+    labels,
     node::desired_role,
     task::{has_ended, is_wanted},
 };
 use skep_proto::{
     moves::MOVE_LABEL,
-    skep::DeploymentState,
+    skep::{DeploymentState, JobRunState},
+    sticky::required_node,
     swarmkit::{
         Node, NodeRole, Service, Task, TaskState, node_status::State, service_spec::Mode,
         update_status::UpdateState,
@@ -101,8 +103,9 @@ fn check_service(tables: &Tables, workers: &[&Node], service: &Service) -> Resul
                     && node.is_some_and(|node| meets_constraints(node, task))
             }
             TaskState::Pending => {
-                let mut candidates =
-                    workers.iter().filter(|worker| node.is_none_or(|node| node.id == worker.id));
+                let mut candidates = workers.iter().filter(|worker| {
+                    required_node(task).is_none_or(|node| node.as_str() == worker.id)
+                });
                 waits_for_room = true;
                 !candidates.any(|worker| has_room(tables, worker, task))
             }
@@ -156,6 +159,18 @@ fn check_count(
             (alive().map(|task| &task.node_id).collect::<BTreeSet<_>>().len(), suitable.count())
         }
         Some(Mode::ReplicatedJob(job)) if !waits_for_room => {
+            match skep_resources::job_schedule::get(tables, &service.id)
+                .runs
+                .iter()
+                .rfind(|run| run.number > 0)
+                .map(|run| run.state())
+            {
+                Some(JobRunState::Running) => return Err("its run has not ended".to_owned()),
+                None | Some(JobRunState::TimedOut) if labels::has(service, labels::CRON) => {
+                    return Ok(());
+                }
+                _ => {}
+            }
             return match completed_slots(tables, service).len() as u64 {
                 count if count == job.total_completions => Ok(()),
                 count => Err(format!("{count} of {} tasks have completed", job.total_completions)),

@@ -3,21 +3,27 @@
 //! They state the rules in their own words, and use none of the product's decisions.
 
 mod addresses;
+mod canaries;
 mod change;
 pub mod cleanup;
 pub mod convergence;
 mod durability;
 mod jobs;
+mod leaving;
 mod liveness;
 mod placement;
 mod quorum_margin;
 mod replicas;
+mod revisions;
+mod schedules;
 mod secrets;
 mod slots;
+mod sticky;
 mod stops;
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
+use parking_lot::Mutex;
 use skep_proto::swarmkit::Task;
 use skep_store::View;
 
@@ -34,6 +40,10 @@ pub struct Invariants {
     quorum_margin: quorum_margin::QuorumMargin,
     secrets: secrets::Secrets,
     slots: slots::Slots,
+    leaving: leaving::Leaving,
+    schedules: schedules::Schedules,
+    sticky: sticky::Sticky,
+    ledger: Arc<Mutex<Ledger>>,
 }
 
 fn named(name: &str, result: Result<(), String>) -> Result<(), Violation> {
@@ -41,6 +51,10 @@ fn named(name: &str, result: Result<(), String>) -> Result<(), Violation> {
 }
 
 impl Invariants {
+    pub fn new(ledger: Arc<Mutex<Ledger>>) -> Invariants {
+        Invariants { ledger, ..Invariants::default() }
+    }
+
     /// Checks the world after a step.
     pub fn check(&mut self, world: &World) -> Result<(), Violation> {
         self.liveness.observe(world);
@@ -48,6 +62,7 @@ impl Invariants {
             match self.checked.replace((new.clone(), world.restores())) {
                 Some((_, restores)) if restores != world.restores() => {
                     self.restored_tasks.extend(new.all::<Task>().map(|task| task.id.clone()));
+                    (self.leaving, self.schedules, self.sticky) = Default::default();
                 }
                 Some((old, _)) if old.version() != new.version() => {
                     self.check_change(world, &old, new)?;
@@ -69,6 +84,11 @@ impl Invariants {
         named("stops", stops::check(change))?;
         named("addresses", addresses::check(change))?;
         named("placement", placement::check(change))?;
+        named("sticky", self.sticky.check(change, &self.ledger.lock()))?;
+        named("leaving", self.leaving.check(change))?;
+        named("canaries", canaries::check(change))?;
+        named("revisions", revisions::check(change))?;
+        named("schedules", self.schedules.check(change))?;
         named("jobs", jobs::check(change))
     }
 }

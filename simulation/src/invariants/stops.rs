@@ -11,6 +11,7 @@ use skep_proto::{
 use skep_store::Tables;
 
 use super::{
+    canaries,
     change::{Change, describe_task, mode, state, task_spec},
     jobs::completed_slots,
     placement::meets_constraints,
@@ -54,6 +55,8 @@ fn has_reason(tables: &Tables, before: &Tables, task: &Task) -> bool {
     };
     is_outdated(service, task)
         || is_surplus(service, before)
+        || skep_resources::canary::get(tables, service).is_some()
+            && canaries::slots(before, service).len() > 1
         || must_leave(node, task)
         || is_moving(tables, task)
         || completed_slots(tables, service).contains(&task.slot) && task.job_iteration.is_some()

@@ -8,9 +8,11 @@ use prost::Message as _;
 use skep_objects::names::hostname;
 use skep_proto::{
     skep::{
-        DeploymentRequest, DeploymentRequestPart, DrainRequest, RebalanceRequest,
-        TransferLeadershipRequest, deployments_client::DeploymentsClient,
+        AbortCanariesRequest, DeploymentRequest, DeploymentRequestPart, DrainRequest,
+        PromoteCanariesRequest, RebalanceRequest, ReleaseSlotsRequest, RestoreRevisionRequest,
+        StartRunRequest, TransferLeadershipRequest, deployments_client::DeploymentsClient,
         moves_client::MovesClient, raft_admin_client::RaftAdminClient,
+        workloads_client::WorkloadsClient,
     },
     swarmkit::{control_client::ControlClient, update_service_request::Rollback, *},
 };
@@ -43,6 +45,11 @@ pub enum Request {
     Rebalance,
     Deploy(DeploymentRequest),
     TransferLeadership,
+    Promote(PromoteCanariesRequest),
+    Abort(AbortCanariesRequest),
+    RestoreRevision(RestoreRevisionRequest),
+    Release(ReleaseSlotsRequest),
+    StartRun(StartRunRequest),
 }
 
 impl Call {
@@ -117,7 +124,19 @@ impl Call {
 impl Request {
     async fn send(self, channel: Channel, ledger: &Mutex<Ledger>) -> Result<(), Status> {
         let mut control = ControlClient::new(channel.clone());
+        let mut workloads = WorkloadsClient::new(channel.clone());
         match self {
+            Request::Promote(request) => drop(workloads.promote_canaries(request).await?),
+            Request::Abort(request) => drop(workloads.abort_canaries(request).await?),
+            Request::RestoreRevision(request) => drop(workloads.restore_revision(request).await?),
+            Request::StartRun(request) => drop(workloads.start_run(request).await?),
+            Request::Release(request) => {
+                ledger
+                    .lock()
+                    .released
+                    .insert((request.service_name.clone(), request.slot.unwrap_or_default()));
+                workloads.release_slots(request).await?;
+            }
             Request::CreateNetwork(name) => {
                 let spec = Some(NetworkSpec { annotations: named(name), ..Default::default() });
                 control.create_network(CreateNetworkRequest { spec }).await?;

@@ -11,12 +11,18 @@ pub struct Ledger {
     pub removed_services: BTreeSet<String>,
     /// Services whose removal was asked for, whatever the answer.
     pub unwanted_services: BTreeSet<String>,
+    /// Sticky slots whose release was asked for, by the name of their service.
+    pub released: BTreeSet<(String, u64)>,
 }
 
 impl Ledger {
     /// Forgets what was acknowledged after a backup began.
     pub fn restore(&mut self, at_backup: &Ledger) {
         let unwanted_services = std::mem::take(&mut self.unwanted_services);
-        *self = Ledger { unwanted_services, ..at_backup.clone() };
+        *self = Ledger {
+            unwanted_services,
+            released: std::mem::take(&mut self.released),
+            ..at_backup.clone()
+        };
     }
 }

@@ -1,6 +1,7 @@
 //! A random operator. It forms the swarm, changes it at random times, and repairs what the manual leaves to people.
 
 mod calls;
+mod features;
 pub mod ledger;
 mod members;
 pub mod specs;
@@ -50,10 +51,12 @@ pub enum Operation {
     Reinstall,
     /// Take a backup the first time, and restore it the second time.
     Restore,
+    /// Promote or abort a canary, return to a revision, release a sticky slot, or start a run.
+    UseFeature,
 }
 
 impl Operation {
-    pub const ALL: [Operation; 17] = {
+    pub const ALL: [Operation; 18] = {
         use Operation::*;
         [
             Write,
@@ -73,6 +76,7 @@ impl Operation {
             Demote,
             Reinstall,
             Restore,
+            UseFeature,
         ]
     };
 }
@@ -120,13 +124,18 @@ impl Operator {
         self.ledger.lock().clone()
     }
 
+    pub fn shared_ledger(&self) -> Arc<Mutex<Ledger>> {
+        self.ledger.clone()
+    }
+
     /// Begins the random operations.
     pub fn start(&mut self, world: &World) {
         self.phase =
             Phase::Random { next: world.now() + interval(&mut self.rng, self.mean_interval) };
     }
 
-    /// Ends the random operations. Activates all workers, removes lost ones, and replaces images that fail.
+    /// Ends the random operations. Activates all workers, removes lost ones, replaces images that fail, and ends what waits
+    /// for the operator.
     pub fn repair(&mut self) {
         self.phase = Phase::Repair;
     }
@@ -232,6 +241,8 @@ fn repairs(world: &World, tables: &Tables, revision: u32) -> Vec<Call> {
             calls.push(Call::update_service("repair", service, |spec| {
                 specs::repair(spec, revision)
             }));
+        } else {
+            calls.extend(features::repair(tables, service));
         }
     }
     calls

@@ -5,6 +5,7 @@ use std::time::Duration;
 use rand::{Rng as _, rngs::StdRng};
 use skep_agent::simulated::script;
 use skep_deployer::{names::STACK_LABEL, references::container};
+use skep_objects::labels;
 use skep_proto::{
     skep::{DependencyCondition, ServiceDependency, StackFile, StackService},
     swarmkit::{
@@ -26,6 +27,12 @@ pub const STACK: &str = "shop";
 pub const ZONE_LABEL: &str = "zone";
 /// Constrained services avoid nodes in this zone.
 pub const AVOIDED_ZONE: &str = "far";
+
+/// The drain delay of services that have one.
+pub const DRAIN_DELAY: Duration = Duration::from_secs(3);
+
+/// Scheduled jobs are due at the multiples of this many seconds.
+pub const CRON_SECONDS: i64 = 6;
 
 /// Scripts of tasks that run until they are stopped.
 const WORKING_SCRIPTS: [&str; 3] =
@@ -82,7 +89,38 @@ pub fn random_service(name: &str, tables: &Tables, rng: &mut StdRng) -> ServiceS
         let rollback = UpdateConfig { failure_action: FailureAction::Pause.into(), ..update };
         (spec.update, spec.rollback) = (Some(update), Some(rollback));
     }
+    choose_labels(&mut spec, rng);
     spec
+}
+
+/// Turns some of the features on that labels control.
+fn choose_labels(spec: &mut ServiceSpec, rng: &mut StdRng) {
+    let is_job = matches!(spec.mode, Some(Mode::ReplicatedJob(_)));
+    let mut maybe = |chance: f64, label: &str, values: &[&str]| {
+        let is_set = rng.random_bool(chance);
+        if is_set {
+            set_label(spec, label, pick(rng, values));
+        }
+        is_set
+    };
+    maybe(0.25, labels::STICKY, &["true"]);
+    if is_job {
+        if maybe(0.6, labels::CRON, &[&format!("*/{CRON_SECONDS} * * * * *")]) {
+            maybe(0.6, labels::CRON_OVERLAP, &["replace", "queue"]);
+            maybe(0.3, labels::CRON_TIMEOUT, &["2s", "8s"]);
+            maybe(0.3, labels::CRON_MAX_LATENESS, &["2s"]);
+        }
+        return;
+    }
+    maybe(0.25, labels::DRAIN_DELAY, &[&format!("{}s", DRAIN_DELAY.as_secs())]);
+    maybe(0.15, labels::PROGRESS_DEADLINE, &["15s"]);
+    if maybe(0.4, labels::CANARY, &["1", "25%,50%"]) {
+        maybe(0.5, labels::CANARY_PROMOTE_AFTER, &["4s"]);
+    }
+}
+
+pub fn set_label(spec: &mut ServiceSpec, label: &str, value: &str) {
+    spec.annotations.get_or_insert_default().labels.insert(label.into(), value.into());
 }
 
 /// A new image, which may fail, and perhaps another secret. A job runs again.

@@ -13,7 +13,7 @@ use skep_store::Tables;
 use super::{
     Operation,
     calls::{Call, Request},
-    specs,
+    features, specs,
 };
 use crate::plan::pick;
 
@@ -86,6 +86,7 @@ pub fn call(operation: Operation, number: u32, tables: &Tables, rng: &mut StdRng
                     .insert(specs::ZONE_LABEL.into(), zone.into());
             })
         }
+        Operation::UseFeature => features::random_call(tables, rng)?,
         Operation::Rebalance => Call::new("rebalance", Request::Rebalance),
         Operation::TransferLeadership => {
             Call::new("transfer leadership", Request::TransferLeadership)

@@ -21,7 +21,7 @@ use skep_proto::{
 use tonic::Status;
 
 use self::label::{Labels, Style};
-use super::{Subject, subject};
+use super::{Subject, runs, subject};
 use crate::{
     errors::{Failure, one_line},
     name_arg::NameArg,
@@ -53,6 +53,9 @@ pub struct Logs {
     /// Show the lines without their origin
     #[arg(long)]
     raw: bool,
+    /// Show only this run of a scheduled job; see 'skep service runs'
+    #[arg(long, value_name = "NUMBER")]
+    run: Option<u64>,
     /// Show lines since a time (2026-01-02T15:04:05Z) or duration (10m)
     #[arg(long, value_name = "TIME", value_parser = time_arg::parse)]
     since: Option<TimeArg>,
@@ -74,8 +77,16 @@ impl Logs {
         let mut selector = LogSelector::default();
         let service_id = match subject(&connection, &self.subject).await? {
             Subject::Service(service) => {
-                selector.service_ids.push(service.id.clone());
+                match self.run {
+                    Some(number) => {
+                        selector.task_ids = runs::task_ids(&connection, &service, number).await?
+                    }
+                    None => selector.service_ids.push(service.id.clone()),
+                }
                 service.id
+            }
+            Subject::Task(_) if self.run.is_some() => {
+                return Err(Failure::Usage("--run needs a service, not a task".into()));
             }
             Subject::Task(task) => {
                 selector.task_ids.push(task.id);

@@ -6,6 +6,7 @@
 
 mod container;
 mod health;
+mod labelled;
 mod logging;
 mod mode;
 mod resources;
@@ -48,6 +49,8 @@ pub struct Options {
     rollback: rollout::RollbackOptions,
     #[command(flatten)]
     logging: logging::LoggingOptions,
+    #[command(flatten)]
+    labelled: labelled::LabelledOptions,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -65,6 +68,7 @@ impl Options {
     /// Writes what was given into `spec`, whose mode is set already.
     pub fn apply(&self, spec: &mut ServiceSpec) -> Result<(), Failure> {
         self.mode.apply(spec)?;
+        self.labelled.apply(spec);
         self.update.apply(&mut spec.update);
         self.rollback.apply(&mut spec.rollback);
         if let Some(mode) = self.endpoint_mode {

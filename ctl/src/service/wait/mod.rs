@@ -112,6 +112,14 @@ impl WaitOptions {
                         }
                         return Ok(());
                     }
+                    (Convergence::AwaitsPromotion, _) => {
+                        display.show(&progress, None, now);
+                        display.end();
+                        eprintln!(
+                            "The update holds: 'skep service promote {name}' continues it, and 'skep service abort {name}' goes back."
+                        );
+                        return Ok(());
+                    }
                     (Convergence::Converged { .. }, left) => display.show(&progress, left, now),
                     _ => display.show(&progress, None, now),
                 }

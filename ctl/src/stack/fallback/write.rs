@@ -32,7 +32,7 @@ pub async fn send(connection: &Connection, write: &Write) -> Result<(), Status> 
             let request = CreateServiceRequest { spec: Some(spec.clone()) };
             control.create_service(connection.request(request)).await.map(drop)
         }
-        Write::UpdateService(seen, spec) => {
+        Write::UpdateService(seen, spec) | Write::RevertService(seen, spec) => {
             let request = UpdateServiceRequest {
                 service_id: seen.id.clone(),
                 service_version: seen.meta.and_then(|meta| meta.version),

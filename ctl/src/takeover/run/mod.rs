@@ -113,6 +113,9 @@ impl Runner {
     pub async fn run(mut self) -> Result<(), Failure> {
         let view = self.look().await?;
         self.join_options.use_own_engine(&self.session.connection).await?;
+        if self.wanted.direction == Direction::Undo && view.local == Local::Manager {
+            self.warn_of_lost_features().await?;
+        }
         if !self.options.yes && !io::stdin().is_terminal() {
             return self.print_plan(view).await;
         }

@@ -23,6 +23,7 @@ use crate::{
         check::{constraints::lift_workers_only, findings, severity_word, socket_mounts},
         describe,
         inventory::Inventory,
+        lost_features::lost_features,
         observe::{Kind, Local, SwarmView},
         plan::{Direction, Goal, Phase, Step, WaitCondition},
         record::{Record, RecordFile, StockManager, Wish},
@@ -102,6 +103,20 @@ impl Runner {
         };
         self.session.output.line(format!("Checks passed.{rest}"))?;
         Ok(self.bounds.last != Some(Phase::Check))
+    }
+
+    /// Names the services that lose a feature with stock managers.
+    pub(super) async fn warn_of_lost_features(&mut self) -> Result<(), Failure> {
+        let inventory = loop {
+            match Inventory::gather(&self.session.connection).await {
+                Ok(inventory) => break inventory,
+                Err(failure) => self.trouble(&failure).await?,
+            }
+        };
+        for lost in lost_features(&inventory.cluster, &inventory.services) {
+            eprintln!("Warning: {}", one_line(&lost));
+        }
+        Ok(())
     }
 
     /// Refuses to promote nodes whose containers would have to leave managers.

@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::{Serialize, Serializer};
 use skep_proto::{
+    canary::step_message,
+    leaving,
     moves::TaskMove,
     pairing,
     prost_types::Timestamp,
+    sticky::pinned_node,
     swarmkit::{
         Annotations, Meta, Node, Service, Task, WatchActionKind, object::Object as Of,
         service_spec::Mode, task_spec::Runtime, watch_message::Event,
@@ -55,6 +58,13 @@ impl ObjectEvent {
                 let old =
                     old.and_then(|old| if let Of::Task(old) = old { Some(old) } else { None });
                 attributes.extend(task_move(old, new).map(|moves| ("move".to_owned(), moves)));
+                let leaving = leaving::delay(new).filter(|_| !old.is_some_and(leaving::is_leaving));
+                attributes.extend(leaving.map(|delay| ("leaving".to_owned(), delay.to_owned())));
+                if old.and_then(pinned_node) != pinned_node(new) {
+                    let node = pinned_node(new)
+                        .map_or_else(|| "released".to_owned(), |node| node.to_string());
+                    attributes.insert("sticky".to_owned(), node);
+                }
             }
             _ => {}
         }
@@ -185,10 +195,12 @@ fn service_changes(old: &Service, new: &Service) -> BTreeMap<String, String> {
         let state = service.update_status.as_ref().map(|status| status.state());
         state.map(words::update_state).unwrap_or_default().to_owned()
     };
+    let canary = |service: &Service| step_message(service).unwrap_or_default().to_owned();
     changes([
         ("image", image(old), image(new)),
         ("replicas", replicas(old), replicas(new)),
         ("updatestate", update(old), update(new)),
+        ("canary", canary(old), canary(new)),
     ])
 }
 

@@ -4,6 +4,7 @@
 //! between two times.
 
 mod event;
+mod records;
 mod window;
 
 use std::{
@@ -25,8 +26,19 @@ use self::window::Window;
 use crate::backend::Backend;
 
 /// The kinds of objects that can be watched.
-pub const KINDS: [&str; 9] =
-    ["node", "service", "network", "task", "cluster", "secret", "config", "extension", "volume"];
+pub const KINDS: [&str; 11] = [
+    "node",
+    "service",
+    "network",
+    "task",
+    "cluster",
+    "secret",
+    "config",
+    "extension",
+    "volume",
+    records::REVISION,
+    records::RUN,
+];
 
 /// Creations, updates and removals, as the bits of one number.
 const EVERY_ACTION: i32 = WatchActionKind::WatchActionCreate as i32
@@ -131,6 +143,9 @@ impl EventStream {
                 }
                 Some(Ok(Some(message))) => {
                     for event in message.events {
+                        for event in records::events(&event) {
+                            self.ready.extend(self.window.next(event, SystemTime::now().into()));
+                        }
                         let Some(event) = ObjectEvent::from_watch(&event) else { continue };
                         self.ready.extend(self.window.next(event, SystemTime::now().into()));
                     }
@@ -150,10 +165,11 @@ async fn watch(
     kinds: &[String],
     resume_from: Option<u64>,
 ) -> Result<Streaming<WatchMessage>, Status> {
-    let entry = |kind: &String| WatchEntry {
-        kind: kind.clone(),
-        action: EVERY_ACTION,
-        filters: Vec::new(),
+    let entry = |kind: &String| match records::filter(kind) {
+        Some(filter) => {
+            WatchEntry { kind: "resource".into(), action: EVERY_ACTION, filters: vec![filter] }
+        }
+        None => WatchEntry { kind: kind.clone(), action: EVERY_ACTION, filters: Vec::new() },
     };
     let request = WatchRequest {
         entries: kinds.iter().map(entry).collect(),

@@ -7,6 +7,8 @@ use std::{
     time::Duration,
 };
 
+use skep_objects::cron::is_scheduled;
+use skep_proto::canary::{awaits_promotion, is_holding, step_message};
 use skep_proto::interned::Interned;
 use skep_proto::swarmkit::{
     Node, NodeStatus, Service, ServiceSpec, Task, TaskSpec, TaskState, UpdateConfig, node_status,
@@ -50,6 +52,8 @@ pub struct Progress {
     pub convergence: Convergence,
     /// The service is for every node that it may be on, and that is none.
     pub has_no_nodes: bool,
+    /// All tasks of a canary step run, and the update holds. The headline is its message.
+    pub is_holding: bool,
     /// All containers were started, though their health checks may not have passed yet.
     pub has_started: bool,
     /// How many tasks of the present spec failed in a slot where none runs now; the highest count of all slots. The managers
@@ -82,6 +86,8 @@ pub enum Convergence {
     Pending,
     /// As the spec says; it counts when it stays so for this long.
     Converged { verify: Duration },
+    /// The canaries run, and the update waits for the operator.
+    AwaitsPromotion,
     /// Not as the spec says, and nothing is left that could change it.
     Stuck(String),
     /// It will not be as the spec says.
@@ -94,6 +100,14 @@ pub fn assess(observed: &Observed<'_>, operation: Operation) -> Progress {
         let convergence = Convergence::Failed("the service was removed".into());
         return Progress { convergence, ..Progress::default() };
     };
+    if is_scheduled(service) {
+        let convergence = Convergence::Converged { verify: Duration::ZERO };
+        return Progress {
+            headline: "runs on its schedule".into(),
+            convergence,
+            ..Progress::default()
+        };
+    }
     let counted = match &spec.mode {
         Some(Mode::Replicated(replicated)) => {
             let label = |slot: u64| format!("{slot}/{}", replicated.replicas);
@@ -108,6 +122,9 @@ pub fn assess(observed: &Observed<'_>, operation: Operation) -> Progress {
         Some(Mode::ReplicatedJob(job)) => of_job(observed, service, Some(job.total_completions)),
         Some(Mode::GlobalJob(_)) | None => of_job(observed, service, None),
     };
+    if let Some(message) = step_message(service) {
+        return of_canary_step(counted, observed, service, message);
+    }
     let per_node = matches!(spec.mode, Some(Mode::Global(_) | Mode::GlobalJob(_)));
     let has_no_nodes = per_node && counted.wanted == 0;
     Progress { has_no_nodes, ..with_update_status(counted, service, spec, operation) }
@@ -192,6 +209,7 @@ fn by_slot<K: Ord>(
         slots: shown,
         convergence,
         has_no_nodes: false,
+        is_holding: false,
         has_started: started >= want,
         failures,
         wanted: want,
@@ -253,11 +271,33 @@ fn of_job(observed: &Observed<'_>, service: &Service, total: Option<u64>) -> Pro
         convergence,
         has_started: done > 0 || tasks.iter().any(|t| state_of(t) >= TaskState::Starting),
         has_no_nodes: false,
+        is_holding: false,
         failures: failures.values().map(Vec::len).max().unwrap_or(0),
         wanted: want,
         running: active as u64,
         completed: done,
     }
+}
+
+/// The progress of a canary step, which the managers judge.
+fn of_canary_step(
+    mut counted: Progress,
+    observed: &Observed<'_>,
+    service: &Service,
+    message: &str,
+) -> Progress {
+    let wanted: Vec<&&Task> = observed.tasks.iter().filter(|task| is_wanted(task)).collect();
+    let all_run = wanted.len() as u64 >= counted.wanted
+        && wanted.iter().all(|task| state_of(task) == TaskState::Running);
+    let is_holding = is_holding(service);
+    let convergence = if all_run && awaits_promotion(service) {
+        Convergence::AwaitsPromotion
+    } else {
+        Convergence::Pending
+    };
+    // The other slots keep their tasks.
+    counted.slots.retain(|slot| slot.state.is_some());
+    Progress { headline: message.to_owned(), convergence, is_holding, ..counted }
 }
 
 /// Combines what was counted with the status of the update.

@@ -22,7 +22,7 @@ impl Stability {
         let (good, needed) = match convergence {
             Convergence::Converged { verify } => (true, *verify),
             Convergence::Stuck(_) => (false, STUCK_TIMEOUT),
-            Convergence::Pending | Convergence::Failed(_) => {
+            Convergence::Pending | Convergence::AwaitsPromotion | Convergence::Failed(_) => {
                 self.since = None;
                 return None;
             }

@@ -100,6 +100,7 @@ fn seen_on(nodes: &Nodes, state: &ServiceState, operation: Operation) -> (String
     let progress = assess(state, nodes, operation);
     let convergence = match progress.convergence {
         Convergence::Pending => "going".into(),
+        Convergence::AwaitsPromotion => "awaits promotion".into(),
         Convergence::Converged { verify } => format!("converged, verify {}", verify.as_secs()),
         Convergence::Stuck(why) => format!("stuck: {why}"),
         Convergence::Failed(why) => format!("failed: {why}"),

@@ -1,10 +1,10 @@
 //! What a request changes in a stack. A dry run shows this plan, and a deployment begins with its writes.
 
 pub(crate) mod check;
-mod local_data;
 mod networks;
 pub(crate) mod queue;
 mod versions;
+mod warnings;
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -125,7 +125,7 @@ pub fn plan(
         continue_from_unfinished(tables, &history, &mut content.services);
     }
     let credentials = plan_services(swarm, &mut content.services, &mut changes);
-    changes.warnings.extend(local_data::warning(swarm, &changes.services));
+    changes.warnings.extend(warnings::warnings(swarm, &changes.services));
     let mut left = Vec::new();
     for service in others {
         let name = name_of(&*service).to_owned();

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use skep_objects::service::is_job_spec;
 use skep_proto::{
+    canary::step_message,
     skep::{ChangeAction, DependencyCondition, ServiceProgress},
     swarmkit::{Service, ServiceSpec, TaskState, Version, update_status::UpdateState},
 };
@@ -151,7 +152,13 @@ impl Item {
             self.troubled_since.get_or_insert(now);
         }
         self.progress = Some(progress);
-        has_progressed || self.is_working_job()
+        // Canaries have a progress deadline of their own.
+        has_progressed || self.is_working_job() || step_message(service).is_some()
+    }
+
+    /// Whether its canaries run, and the other tasks wait for their promotion.
+    pub fn is_holding(&self) -> bool {
+        self.is_underway() && self.progress.as_ref().is_some_and(|progress| progress.is_holding)
     }
 
     /// What the convergence of the service means for the deployment.

@@ -7,7 +7,7 @@ mod report;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use skep_input::duration::duration_text;
-use skep_objects::service::is_job;
+use skep_objects::{cron::is_scheduled, service::is_job};
 use skep_proto::{
     prost_types::Timestamp,
     skep::{AppliedService, ChangeAction, Deployment, DeploymentState, StackContent},
@@ -18,7 +18,8 @@ use tokio::time::Instant;
 use self::item::{Item, State};
 pub use self::report::describe;
 use crate::{
-    Refused, Swarm, Write, compare, plan::check::check, ports, references::by_id, swarm::name_of,
+    Refused, Swarm, Write, compare, history::FILE_ORIGIN, plan::check::check, ports,
+    references::by_id, swarm::name_of,
 };
 
 /// The default for how long a deployment may make no progress.
@@ -156,7 +157,8 @@ impl Rollout {
             )));
         }
         let successor = successor?;
-        let yields = underway().any(|item| item.is_in_trouble(now, TROUBLE_TIMEOUT))
+        let yields = underway()
+            .any(|item| item.is_in_trouble(now, TROUBLE_TIMEOUT) || item.is_holding())
             && !underway().any(Item::is_working_job);
         yields.then(|| {
             failed(format!(
@@ -205,12 +207,19 @@ impl Rollout {
             let action = compare::action(swarm, &mut spec, live.map(|live| &**live));
             // An update would stop a migration halfway, and start the next one beside it.
             item.waits_for_earlier_run = action != ChangeAction::Keep
-                && live.is_some_and(|live| is_job(live) && swarm.is_running(live));
+                && live.is_some_and(|live| {
+                    is_job(live) && !is_scheduled(live) && swarm.is_running(live)
+                });
             match (action, live) {
                 _ if item.waits_for_earlier_run => continue,
                 (ChangeAction::Keep, _) => {}
                 (ChangeAction::Update, Some(live)) => {
-                    writes.push(Write::UpdateService(live.clone(), by_id(&spec, swarm.tables)?))
+                    let write = if deployment.origin == FILE_ORIGIN {
+                        Write::UpdateService
+                    } else {
+                        Write::RevertService
+                    };
+                    writes.push(write(live.clone(), by_id(&spec, swarm.tables)?))
                 }
                 (_, live) => {
                     let spec = by_id(&spec, swarm.tables)?;

@@ -6,11 +6,14 @@ use std::{
 };
 
 use skep_objects::{
+    cron::as_job,
     service::{is_global, is_job},
+    sticky::is_sticky,
     task::{is_alive, state},
 };
 use skep_proto::{
     ids::{NodeId, ServiceId},
+    leaving::is_leaving,
     moves::{AtDeadline, Drain, MoveReason, TaskMove},
     swarmkit::{Node, Service, Task, TaskState, node_spec::Availability},
 };
@@ -162,11 +165,21 @@ impl MovePlan<'_> {
             return None;
         }
         let (mut is_empty, mut staying) = (true, Vec::new());
-        for task in self.tables.find::<Task>(By::Node(id)).filter(|task| is_alive(task)) {
+        for task in
+            self.tables.find::<Task>(By::Node(id)).filter(|task| is_alive(task) || is_leaving(task))
+        {
             // Tasks without a service are containers that somebody started on the node.
-            let Some(service) = self.tables.get_text::<Service>(&task.service_id) else { continue };
-            is_empty &= is_global(service) && !is_job(service);
-            if is_global(service) || is_job(service) || TaskMove::planned(task).is_some() {
+            let Some(service) = &self.tables.get_text::<Service>(&task.service_id).map(as_job)
+            else {
+                continue;
+            };
+            let stops_last = is_global(service) || is_sticky(self.tables, service);
+            is_empty &= stops_last && !is_job(service);
+            if stops_last
+                || is_job(service)
+                || is_leaving(task)
+                || TaskMove::planned(task).is_some()
+            {
                 continue;
             }
             if let (Ok(service_id), Some(slot)) = (service.id.parse(), slot_of(service, task)) {

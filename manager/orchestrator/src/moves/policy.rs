@@ -7,6 +7,7 @@ use skep_objects::{
     task::{ended_by_itself, is_alive, state},
 };
 use skep_proto::{
+    canary::step_message,
     moves::MAX_UNAVAILABLE_LABEL,
     swarmkit::{Service, Task, TaskState, update_status::UpdateState},
 };
@@ -51,6 +52,9 @@ pub enum MoveWait {
     /// The node has it until nothing else is left.
     #[error("it is a task of a global service, which stops last")]
     Global,
+    /// It stays with its data.
+    #[error("it is sticky, so it stops last and then waits for this node")]
+    Sticky,
     /// The new task is on its way.
     #[error("its new task is {0}")]
     NewTask(String),
@@ -121,7 +125,7 @@ impl ServiceMoves {
             }
         }
         let replicas = usize::try_from(replicas(service).unwrap_or(0)).unwrap_or(usize::MAX);
-        ServiceMoves { policy, update: update_wait(service), replicas, running, up, moving }
+        ServiceMoves { policy, update: update_wait(tables, service), replicas, running, up, moving }
     }
 
     /// Whether the task of the slot may begin to move.
@@ -162,7 +166,16 @@ impl ServiceMoves {
     }
 }
 
-fn update_wait(service: &Service) -> Option<MoveWait> {
+fn update_wait(tables: &Tables, service: &Service) -> Option<MoveWait> {
+    // A step may hold for days. Meanwhile each task moves with its own spec.
+    let stored =
+        tables.get_text::<Service>(&service.id).filter(|stored| step_message(stored).is_some());
+    if stored
+        .and_then(|stored| skep_resources::canary::get(tables, stored))
+        .is_some_and(|canary| canary.is_holding)
+    {
+        return None;
+    }
     match config::state(service) {
         UpdateState::Updating | UpdateState::RollbackStarted => Some(MoveWait::Updating),
         UpdateState::Paused | UpdateState::RollbackPaused => Some(MoveWait::UpdatePaused),

@@ -5,12 +5,13 @@ use std::{sync::Arc, time::Duration};
 use rand::RngCore;
 use skep_objects::{
     service::is_job,
+    sticky::is_sticky,
     task::{id, is_alive, is_wanted, state},
 };
 use skep_proto::{
     ids::NodeId,
     moves::{Drain, MOVE_CANCELLED_LABEL, MOVE_LABEL, MOVED_LABEL, MoveReason, TaskMove},
-    swarmkit::{Task, TaskState},
+    swarmkit::{Service, Task, TaskState},
 };
 use skep_store::Tables;
 
@@ -95,6 +96,10 @@ fn is_new(task: &Task) -> bool {
 
 /// Whether the reason for the move still holds.
 fn is_called_for(tables: &Tables, old: &Task, planned: &TaskMove) -> bool {
+    if tables.get_text::<Service>(&old.service_id).is_some_and(|service| is_sticky(tables, service))
+    {
+        return false;
+    }
     let node = node_of(old, tables);
     match planned.reason {
         MoveReason::Drain => is_unavailable(node) || node.is_some_and(|n| Drain::of(n).is_some()),

@@ -3,7 +3,9 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use skep_objects::{
+    cron::as_job,
     service::{is_global, is_job},
+    sticky::is_sticky,
     task::{ended_by_itself, is_alive, state},
 };
 use skep_proto::{
@@ -51,7 +53,8 @@ impl<'a> MoveReport<'a> {
     /// The task's move; `None` if it stays where it is.
     pub fn of(&mut self, task: &Task) -> Option<MovingTask> {
         let tables = self.tables;
-        let service = tables.get_text::<Service>(&task.service_id).filter(|_| is_alive(task))?;
+        let service =
+            &as_job(tables.get_text::<Service>(&task.service_id).filter(|_| is_alive(task))?);
         let planned = TaskMove::planned(task);
         let emptied = || node_of(task, tables).is_some_and(|node| Drain::of(node).is_some());
         let reason = match planned {
@@ -65,6 +68,9 @@ impl<'a> MoveReport<'a> {
         }
         if is_global(service) {
             return waits(Some(MoveWait::Global));
+        }
+        if is_sticky(tables, service) {
+            return waits(Some(MoveWait::Sticky));
         }
         let at = SlotId { service: service.id.parse().ok()?, slot: slot_of(service, task)? };
         let tasks = tasks_at(tables, at);

@@ -5,12 +5,13 @@ use skep_allocator::AllocationCache;
 use skep_proto::{
     ids::NodeId,
     moves::{DRAIN_LABEL, Drain, MoveReason},
-    swarmkit::{Node, Service, node_spec::Availability},
+    swarmkit::{Node, node_spec::Availability},
 };
 use skep_store::{StoreError, Tx};
 
 use crate::{
     action::{ActionOutcome, creates},
+    canary::service_at,
     change::make,
     reaper::is_full,
     slot::{Decision, SlotState},
@@ -43,7 +44,7 @@ fn change(
     at: SlotId,
     decide: impl FnOnce(&SlotState<'_>) -> Decision,
 ) -> Result<ActionOutcome, StoreError> {
-    let Some(service) = tx.get::<Service>(&at.service).cloned() else {
+    let Some(service) = service_at(tx, at) else {
         return Ok(ActionOutcome::default());
     };
     let slot = SlotState::read(tx, &service, at, tx.now());

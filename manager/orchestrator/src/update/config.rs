@@ -2,10 +2,14 @@
 
 use std::time::Duration;
 
-use skep_proto::swarmkit::{
-    Service, UpdateConfig, UpdateStatus,
-    update_config::{FailureAction, UpdateOrder},
-    update_status::UpdateState,
+use skep_objects::service::{drain_delay, starts_first};
+use skep_proto::{
+    canary::ABORTED_MESSAGE,
+    swarmkit::{
+        Service, UpdateConfig, UpdateStatus,
+        update_config::{FailureAction, UpdateOrder},
+        update_status::UpdateState,
+    },
 };
 
 use super::super::unix_micros::span;
@@ -44,7 +48,7 @@ impl UpdatePlan {
             .as_ref()
             .and_then(|spec| if rollback { spec.rollback.as_ref() } else { spec.update.as_ref() })
             .unwrap_or(&default);
-        UpdatePlan {
+        let mut plan = UpdatePlan {
             rollback,
             parallelism: match config.parallelism {
                 0 => usize::MAX,
@@ -55,13 +59,32 @@ impl UpdatePlan {
             action: config.failure_action(),
             max_failure_ratio: config.max_failure_ratio,
             start_first: config.order() == UpdateOrder::StartFirst,
+        };
+        if is_aborted(service) {
+            (plan.parallelism, plan.delay) = (usize::MAX, Duration::ZERO);
+            plan.start_first |= service.spec.as_ref().is_some_and(starts_first);
         }
+        // The old task is still there while it is leaving, so its slot counts for the parallelism.
+        if plan.start_first {
+            let leaving = service.spec.as_ref().and_then(|spec| drain_delay(spec).ok()?);
+            plan.delay = plan.delay.max(leaving.unwrap_or_default());
+        }
+        plan
     }
 }
 
 /// How the last update of the service stands.
 pub(in super::super) fn state(service: &Service) -> UpdateState {
     service.update_status.as_ref().map_or(UpdateState::Unknown, UpdateStatus::state)
+}
+
+/// Whether an aborted canary is being rolled back.
+pub(in super::super) fn is_aborted(service: &Service) -> bool {
+    let status = service.update_status.as_ref();
+    status.is_some_and(|status| {
+        status.state() == UpdateState::RollbackStarted
+            && status.message.starts_with(ABORTED_MESSAGE)
+    })
 }
 
 /// Whether an update or a rollback has not ended. A paused one has not.

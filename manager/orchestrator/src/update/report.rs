@@ -1,12 +1,22 @@
 //! How an update fares, in the words of its service's status. The texts are SwarmKit's, which tools show.
 
+use skep_objects::sticky;
 use skep_proto::{
     ids::{ServiceId, TaskId},
     prost_types::Timestamp,
-    swarmkit::{Service, Task, TaskState, UpdateStatus, Version, update_status::UpdateState},
+    swarmkit::{
+        Service, Task, TaskState, UpdateStatus, Version, update_config::FailureAction,
+        update_status::UpdateState,
+    },
 };
 use skep_scheduler::STOP_FIRST;
-use skep_store::{StoreError, Tx};
+use skep_store::{StoreError, Tables, Tx};
+
+use super::config::is_aborted;
+use crate::{canary, records::record_new_spec};
+
+/// The message of an update that is under way.
+pub(crate) const IN_PROGRESS: &str = "update in progress";
 
 /// The state of an update to report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,35 +48,62 @@ pub(in super::super) fn write(
     let now = tx.now();
     match outcome {
         UpdateOutcome::Started => {
-            if service.update_status.is_some() {
-                return Ok(());
-            }
-            service.update_status = Some(UpdateStatus {
+            service.update_status.get_or_insert_with(|| UpdateStatus {
                 state: UpdateState::Updating.into(),
-                message: "update in progress".into(),
+                message: IN_PROGRESS.into(),
                 started_at: Some(now),
                 ..Default::default()
             });
         }
         UpdateOutcome::Paused(task) => {
-            let why = format!("update paused due to {}", failure_of(tx, task));
-            pause(&mut service, why);
+            let failure = failure_of(tx, task);
+            return fail(tx, service, FailureAction::Pause, &failure);
         }
         UpdateOutcome::RollbackPaused(task) => {
-            let why = format!("rollback paused due to {}", failure_of(tx, task));
-            pause(&mut service, why);
+            pause(&mut service, format!("rollback paused due to {}", failure_of(tx, task)));
         }
-        UpdateOutcome::RolledBack(task) => roll_back(&mut service, &failure_of(tx, task)),
+        UpdateOutcome::RolledBack(task) => {
+            let failure = failure_of(tx, task);
+            return fail(tx, service, FailureAction::Rollback, &failure);
+        }
+        // Only a step is complete, which the supervisor reports.
+        UpdateOutcome::Completed if skep_resources::canary::get(tx, &service).is_some() => {}
         UpdateOutcome::Completed => complete(&mut service, now),
     }
-    if tx.get::<Service>(&id).is_some_and(|stored| **stored != service) {
+    store(tx, service)
+}
+
+fn store(tx: &mut Tx, service: Service) -> Result<(), StoreError> {
+    if tx.get_text::<Service>(&service.id).is_some_and(|stored| **stored != service) {
         tx.update(service)?;
     }
     Ok(())
 }
 
+/// Ends an update that has failed: rolls it back if `action` says so, and pauses it otherwise.
+pub(super) fn fail(
+    tx: &mut Tx,
+    mut service: Service,
+    action: FailureAction,
+    failure: &str,
+) -> Result<(), StoreError> {
+    let why = match action {
+        FailureAction::Rollback if service.update_status.is_none() => return Ok(()),
+        FailureAction::Rollback if skep_resources::canary::get(tx, &service).is_some() => {
+            return canary::abort_with_stack(tx, &service, failure);
+        }
+        FailureAction::Rollback if service.previous_spec.is_some() => {
+            return roll_back(tx, service, format!("update rolled back due to {failure}"));
+        }
+        FailureAction::Rollback => format!("{failure}: there is no previous spec to roll back to"),
+        FailureAction::Pause | FailureAction::Continue => failure.to_owned(),
+    };
+    pause(&mut service, format!("update paused due to {why}"));
+    store(tx, service)
+}
+
 /// A failure in words. A task that looks for a node did not fail, but never can start.
-fn failure_of(tx: &Tx, id: TaskId) -> String {
+pub(super) fn failure_of(tx: &Tables, id: TaskId) -> String {
     let failure = format!("failure or early termination of task {id}");
     match tx.get::<Task>(&id) {
         Some(task) if skep_objects::task::state(task) <= TaskState::Pending as i32 => {
@@ -86,24 +123,24 @@ fn pause(service: &mut Service, message: String) {
     status.message = message;
 }
 
-fn roll_back(service: &mut Service, failure: &str) {
-    if service.update_status.is_none() {
-        return;
-    }
-    let Some(previous) = service.previous_spec.take() else {
-        let why =
-            format!("update paused due to {failure}: there is no previous spec to roll back to");
-        return pause(service, why);
+/// Returns the service to its previous spec, and drops the present one.
+pub(crate) fn roll_back(tx: &mut Tx, old: Service, message: String) -> Result<(), StoreError> {
+    let mut service = old.clone();
+    let (Some(current), Some(mut previous)) = (&old.spec, service.previous_spec.take()) else {
+        return Ok(());
     };
+    sticky::keep_label(current, &mut previous);
     service.spec = Some(previous);
     service.spec_version = service.previous_spec_version.take();
-    if let Some(status) = &mut service.update_status {
-        status.set_state(UpdateState::RollbackStarted);
-        status.message = format!("update rolled back due to {failure}");
-    }
+    let status = service.update_status.get_or_insert_default();
+    status.set_state(UpdateState::RollbackStarted);
+    status.message = message;
+    let service = tx.update(service)?;
+    record_new_spec(tx, &old, &service, None)
 }
 
 fn complete(service: &mut Service, now: Timestamp) {
+    let is_aborted = is_aborted(service);
     let Some(status) = &mut service.update_status else { return };
     let (state, message) = match status.state() {
         UpdateState::RollbackStarted => (UpdateState::RollbackCompleted, "rollback completed"),
@@ -111,6 +148,8 @@ fn complete(service: &mut Service, now: Timestamp) {
         _ => (UpdateState::Completed, "update completed"),
     };
     status.set_state(state);
-    status.message = message.into();
+    // Nothing else keeps the reason for an abort.
+    status.message =
+        if is_aborted { format!("{message}; {}", status.message) } else { message.into() };
     status.completed_at = Some(now);
 }

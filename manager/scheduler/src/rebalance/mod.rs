@@ -15,7 +15,10 @@ mod tests;
 
 use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 
-use skep_objects::task::{self, is_alive};
+use skep_objects::{
+    sticky::is_sticky,
+    task::{self, is_alive},
+};
 use skep_proto::{
     ids::{NodeId, ServiceId, TaskId},
     moves::TaskMove,
@@ -52,7 +55,7 @@ pub struct MovableService {
     pub tasks: BTreeMap<NodeIndex, Vec<(u64, TaskId)>>,
 }
 
-/// Plans the moves for these services. Jobs, global services, and tasks that do not run or move already stay.
+/// Plans the moves for these services. Jobs, global and sticky services, and tasks that do not run or move already stay.
 pub fn rebalance(tables: &Tables, services: &[ServiceId], now: SystemTime) -> Vec<PlannedMove> {
     let mut state = SchedulerState::load(tables, now);
     // Tasks without a node are placed meanwhile, but nobody knows where.
@@ -75,7 +78,8 @@ fn follow_move(tables: &Tables, state: &mut SchedulerState, old: &Task, now: Sys
 }
 
 fn movable(tables: &Tables, state: &SchedulerState, id: ServiceId) -> Option<MovableService> {
-    let spec = tables.get::<Service>(&id)?.spec.as_ref()?;
+    let spec =
+        tables.get::<Service>(&id).filter(|service| !is_sticky(tables, service))?.spec.as_ref()?;
     let Some(Mode::Replicated(_)) = spec.mode else { return None };
     let mut slots: BTreeMap<u64, Vec<&Arc<Task>>> = BTreeMap::new();
     for task in tables.find::<Task>(By::Service(id)).filter(|task| is_alive(task)) {

@@ -11,8 +11,10 @@ use std::sync::Arc;
 
 use skep_allocator::with_static_ports;
 use skep_objects::{
+    cron::set_cronjob_status,
+    labels,
     network::ingress,
-    service::{is_job_spec, spec_needs_ingress},
+    service::{is_job, spec_needs_ingress},
 };
 use skep_proto::{
     ids::ServiceId,
@@ -37,8 +39,8 @@ use super::{
 pub(crate) use prospective::prospective;
 pub(crate) use statuses::status;
 pub(super) use statuses::statuses;
-pub(crate) use update::replace;
 pub(super) use update::update;
+pub(crate) use update::{replace, revert};
 
 /// One service; on request with the defaults that apply where its spec says nothing.
 pub(super) async fn get(
@@ -100,13 +102,18 @@ pub(crate) fn insert(
     spec: &ServiceSpec,
 ) -> Result<Arc<Service>, ControlError> {
     fits(tx, spec, &id)?;
-    Ok(tx.create(with_static_ports(Service {
+    Ok(tx.create(with_static_ports(new_service(tx, id, spec, tx.now())))?)
+}
+
+fn new_service(tables: &Tables, id: String, spec: &ServiceSpec, now: Timestamp) -> Service {
+    let mut service = Service {
         id,
         spec: Some(spec.clone()),
         spec_version: Some(Version::default()),
-        job_status: is_job_spec(spec).then(|| job_run(0, tx.now())),
         ..Default::default()
-    }))?)
+    };
+    set_job_status(tables, &mut service, now);
+    service
 }
 
 /// Removes a service.
@@ -134,6 +141,19 @@ pub(crate) fn has_what_it_needs(tables: &Tables, spec: &ServiceSpec) -> Result<(
     Ok(())
 }
 
-fn job_run(iteration: u64, now: Timestamp) -> JobStatus {
-    JobStatus { job_iteration: Some(Version { index: iteration }), last_execution: Some(now) }
+/// For a service that is created or updated. That starts a run of a job, unless it has a schedule.
+fn set_job_status(tables: &Tables, service: &mut Service, now: Timestamp) {
+    if !is_job(service) {
+        set_cronjob_status(tables, service);
+    } else if labels::has(service, labels::CRON) {
+        service.job_status.get_or_insert(JobStatus {
+            job_iteration: Some(Version::default()),
+            last_execution: None,
+        });
+    } else {
+        let last = service.job_status.and_then(|status| status.job_iteration);
+        let index = last.map_or(0, |last| last.index.saturating_add(1));
+        service.job_status =
+            Some(JobStatus { job_iteration: Some(Version { index }), last_execution: Some(now) });
+    }
 }

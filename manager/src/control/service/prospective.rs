@@ -1,6 +1,6 @@
 //! A service as creating or updating it would store it: checked in the same way, and not stored.
 
-use skep_objects::service::is_job_spec;
+use skep_orchestrator::canary;
 use skep_proto::{
     prost_types::Timestamp,
     swarmkit::{Service, ServiceSpec, Version},
@@ -9,7 +9,7 @@ use skep_store::{By, Kind, Object, StoreError, Tables};
 
 use super::{
     super::{errors::ControlError, validate, wanted},
-    update::{advance, allowed},
+    update::advanced,
 };
 
 /// Stands for the id that a service would get. Ids that are given out are longer.
@@ -27,25 +27,20 @@ pub(crate) fn prospective(
     if service_id.is_empty() {
         return created(tables, spec);
     }
-    let mut service = Service::clone(wanted(tables, service_id)?);
+    let service = wanted::<Service>(tables, service_id)?;
     let stored = service.meta().and_then(|meta| meta.version).unwrap_or_default();
     if let Some(given) = version
         && given != stored
     {
-        let (kind, id) = (Kind::Service, service.id);
+        let (kind, id) = (Kind::Service, service.id.clone());
         let (stored, given) = (stored.index, given.index);
         return Err(StoreError::OutOfSequence { kind, id, stored, given }.into());
     }
-    let own = service.spec.clone().unwrap_or_default();
-    allowed(&own, spec)?;
-    super::fits(tables, spec, &service.id)?;
-    advance(&mut service, spec);
-    if is_job_spec(spec) {
-        let last = service.job_status.as_ref().and_then(|status| status.job_iteration);
-        let iteration = last.map_or(0, |last| last.index).saturating_add(1);
-        service.job_status = Some(super::job_run(iteration, Timestamp::default()));
-    }
-    Ok(service)
+    let mut next = advanced(service, spec)?;
+    super::fits(tables, spec, &next.id)?;
+    canary::begin(tables, service, &mut next, 0, Timestamp::default())?;
+    super::set_job_status(tables, &mut next, Timestamp::default());
+    Ok(next)
 }
 
 fn created(tables: &Tables, spec: &ServiceSpec) -> Result<Service, ControlError> {
@@ -54,11 +49,5 @@ fn created(tables: &Tables, spec: &ServiceSpec) -> Result<Service, ControlError>
     if tables.find_one::<Service>(By::Name(name.clone())).is_some() {
         return Err(StoreError::NameConflict { kind: Kind::Service, name }.into());
     }
-    Ok(Service {
-        id: NO_ID.to_owned(),
-        spec: Some(spec.clone()),
-        spec_version: Some(Version::default()),
-        job_status: is_job_spec(spec).then(|| super::job_run(0, Timestamp::default())),
-        ..Default::default()
-    })
+    Ok(super::new_service(tables, NO_ID.to_owned(), spec, Timestamp::default()))
 }

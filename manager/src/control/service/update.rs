@@ -3,10 +3,15 @@
 use std::{mem, sync::Arc};
 
 use skep_allocator::with_static_ports;
-use skep_objects::service::is_job_spec;
+use skep_objects::{service::is_job_spec, sticky};
+use skep_orchestrator::{
+    canary::{self, PortsChange},
+    record_new_spec,
+};
 use skep_proto::{
     prost_types::Timestamp,
     role_constraint::as_written,
+    skep::Canary,
     swarmkit::{
         Service, ServiceSpec, UpdateServiceRequest, UpdateServiceResponse, UpdateStatus, Version,
         update_service_request::Rollback, update_status::UpdateState,
@@ -17,7 +22,8 @@ use skep_store::Tx;
 
 use super::super::{ControlService, at_version, errors::ControlError, validate};
 
-/// Replaces a service's spec and keeps the one that it had, or swaps the two. Each update of a job is a new run of it.
+/// Replaces a service's spec and keeps the one that it had, or swaps the two. Each update of a job without a schedule
+/// is a new run of it.
 pub(in super::super) async fn update(
     control: &ControlService,
     request: UpdateServiceRequest,
@@ -26,14 +32,14 @@ pub(in super::super) async fn update(
     let rollback = validate::known::<Rollback>(request.rollback, "rollback")? == Rollback::Previous;
     let service = control
         .write(|tx| {
-            let mut service: Service =
-                at_version(tx, &request.service_id, request.service_version)?;
+            let old: Service = at_version(tx, &request.service_id, request.service_version)?;
             if !rollback {
-                return replace(tx, service, spec);
+                return replace(tx, old, spec);
             }
-            allowed(&service.spec.clone().unwrap_or_default(), spec)?;
+            allowed(&old.spec.clone().unwrap_or_default(), spec)?;
+            let mut service = old.clone();
             roll_back(&mut service, tx.now())?;
-            store(tx, service)
+            store(tx, &old, service, None)
         })
         .await?;
     Ok(UpdateServiceResponse { service: Some(as_written(Service::clone(&service))) })
@@ -42,27 +48,46 @@ pub(in super::super) async fn update(
 /// Gives a service its next spec, which is valid.
 pub(crate) fn replace(
     tx: &mut Tx,
-    mut service: Service,
+    old: Service,
     spec: &ServiceSpec,
 ) -> Result<Arc<Service>, ControlError> {
-    allowed(&service.spec.clone().unwrap_or_default(), spec)?;
-    advance(&mut service, spec);
-    store(tx, service)
+    let mut service = advanced(&old, spec)?;
+    let canary = canary::begin(tx, &old, &mut service, tx.version(), tx.now())?;
+    store(tx, &old, service, canary)
 }
 
-fn store(tx: &mut Tx, mut service: Service) -> Result<Arc<Service>, ControlError> {
-    let next = service.spec.clone().unwrap_or_default();
-    super::fits(tx, &next, &service.id)?;
-    if is_job_spec(&next) {
-        let last = service.job_status.as_ref().and_then(|status| status.job_iteration);
-        let iteration = last.map_or(0, |last| last.index).saturating_add(1);
-        service.job_status = Some(super::job_run(iteration, tx.now()));
+/// Gives a service a valid spec that it has had before. That needs no canaries, and the service stays sticky.
+pub(crate) fn revert(
+    tx: &mut Tx,
+    old: Service,
+    spec: &ServiceSpec,
+) -> Result<Arc<Service>, ControlError> {
+    let mut service = advanced(&old, spec)?;
+    keep_sticky(&mut service);
+    store(tx, &old, service, None)
+}
+
+fn store(
+    tx: &mut Tx,
+    old: &Service,
+    mut service: Service,
+    canary: Option<Canary>,
+) -> Result<Arc<Service>, ControlError> {
+    super::fits(tx, &service.spec.clone().unwrap_or_default(), &service.id)?;
+    super::set_job_status(tx, &mut service, tx.now());
+    let service = tx.update(with_static_ports(service))?;
+    record_new_spec(tx, old, &service, canary.as_ref())?;
+    Ok(service)
+}
+
+impl From<PortsChange> for ControlError {
+    fn from(error: PortsChange) -> ControlError {
+        ControlError::argument(error.to_string())
     }
-    Ok(tx.update(with_static_ports(service))?)
 }
 
 /// What the control loops cannot follow, since they see only the present spec.
-pub(super) fn allowed(own: &ServiceSpec, given: &ServiceSpec) -> Result<(), ControlError> {
+fn allowed(own: &ServiceSpec, given: &ServiceSpec) -> Result<(), ControlError> {
     let task_networks = |spec: &ServiceSpec| {
         spec.task.as_ref().map(|task| task.networks.clone()).unwrap_or_default()
     };
@@ -88,12 +113,24 @@ pub(super) fn allowed(own: &ServiceSpec, given: &ServiceSpec) -> Result<(), Cont
     Ok(())
 }
 
-/// The version of the new spec is the one of the service that the client saw: it tells tasks of this spec from older ones.
-pub(super) fn advance(service: &mut Service, spec: &ServiceSpec) {
-    service.previous_spec = service.spec.replace(spec.clone());
-    service.previous_spec_version = service.spec_version;
-    service.spec_version = Some(seen_version(service));
-    service.update_status = None;
+/// The service with its next spec. The version of that is the one of the service that the client saw: it tells tasks of this
+/// spec from older ones.
+pub(super) fn advanced(old: &Service, spec: &ServiceSpec) -> Result<Service, ControlError> {
+    allowed(&old.spec.clone().unwrap_or_default(), spec)?;
+    Ok(Service {
+        spec: Some(spec.clone()),
+        spec_version: Some(seen_version(old)),
+        previous_spec: old.spec.clone(),
+        previous_spec_version: old.spec_version,
+        update_status: None,
+        ..old.clone()
+    })
+}
+
+fn keep_sticky(service: &mut Service) {
+    if let (Some(left), Some(restored)) = (&service.previous_spec, &mut service.spec) {
+        sticky::keep_label(left, restored);
+    }
 }
 
 fn seen_version(service: &Service) -> Version {
@@ -109,6 +146,7 @@ fn roll_back(service: &mut Service, now: Timestamp) -> Result<(), ControlError> 
     }
     mem::swap(&mut service.spec, &mut service.previous_spec);
     mem::swap(&mut service.spec_version, &mut service.previous_spec_version);
+    keep_sticky(service);
     // A job has no rolling update that could end this state. It just runs again.
     let is_job = service.spec.as_ref().is_some_and(is_job_spec);
     service.update_status = (!is_job).then(|| UpdateStatus {

@@ -2,8 +2,13 @@
 
 use std::time::Duration;
 
-use skep_objects::cluster::{NAME, dead_manager_after};
-use skep_objects::quote::shown;
+use skep_objects::{
+    cluster::{
+        NAME, PROMETHEUS_URL_LABEL, STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL, dead_manager_after,
+    },
+    labels::boolean,
+    quote::shown,
+};
 use skep_proto::{
     dead_managers::DEAD_AFTER_LABEL,
     lost_nodes::LostNodeLimits,
@@ -13,6 +18,7 @@ use skep_proto::{
 use super::{
     Checked, annotations::unnamed, at_most, duration::non_negative, ensure, known, refuse, required,
 };
+use crate::workloads::prometheus;
 
 /// Nodes renew at half of a certificate's life; shorter ones would keep the signer busy and outlive no outage.
 const CERTIFICATE_EXPIRY_MIN: Duration = Duration::from_secs(60 * 60);
@@ -36,6 +42,20 @@ pub fn cluster_spec(spec: &Option<ClusterSpec>) -> Checked<&ClusterSpec> {
     }
     if let Err(why) = dead_manager_after(spec) {
         return refuse(format!("label {DEAD_AFTER_LABEL}: {why}"));
+    }
+    for label in [STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL] {
+        if let Some(Err(why)) =
+            labels.and_then(|labels| labels.get(label)).map(|text| boolean(text))
+        {
+            return refuse(format!("label {label}: {why}"));
+        }
+    }
+    if let Some(url) =
+        labels.and_then(|labels| labels.get(PROMETHEUS_URL_LABEL)).filter(|url| !url.is_empty())
+    {
+        ensure(prometheus::query_url(url).is_some(), || {
+            format!("label {PROMETHEUS_URL_LABEL}: write a URL such as http://127.0.0.1:9090")
+        })?;
     }
     if let Some(ca) = &spec.ca_config {
         if let Some(expiry) = non_negative(ca.node_cert_expiry.as_ref(), "node certificate expiry")?

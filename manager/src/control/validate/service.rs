@@ -1,7 +1,13 @@
 //! Services.
 
-use skep_objects::service::{
-    SPEC_BYTES_MAX, local_data_error, lost_after, max_unavailable, rebalances_on_return,
+use skep_objects::{
+    canary::CanaryPolicy,
+    labels::InvalidLabel,
+    service::{
+        SPEC_BYTES_MAX, drain_delay, local_data_error, lost_after, max_unavailable,
+        progress_deadline, rebalances_on_return,
+    },
+    sticky,
 };
 use skep_proto::{
     local_data::LOCAL_DATA_LABEL,
@@ -43,8 +49,16 @@ fn labels(spec: &ServiceSpec) -> Checked {
         (REBALANCE_LABEL, rebalances_on_return(spec).err()),
         (LOCAL_DATA_LABEL, local_data_error(spec)),
     ];
-    match wrong.into_iter().find_map(|(label, why)| Some((label, why?))) {
-        Some((label, why)) => refuse(format!("label {label}: {why}")),
+    let wrong = wrong.into_iter().filter_map(|(label, why)| Some(InvalidLabel::new(label, why?)));
+    let others = [
+        sticky::label(spec).err(),
+        drain_delay(spec).err(),
+        progress_deadline(spec).err(),
+        CanaryPolicy::of(spec).err(),
+        skep_cron::Policy::of_job(spec).err(),
+    ];
+    match wrong.chain(others.into_iter().flatten()).next() {
+        Some(invalid) => refuse(invalid.to_string()),
         None => Ok(()),
     }
 }

@@ -4,4 +4,4 @@ mod faults;
 mod history;
 mod outcomes;
 mod random;
-mod world;
+pub(crate) mod world;

@@ -14,8 +14,10 @@ use skep_deployer::{
     history::{History, is_unfinished},
     references::{by_name, container},
 };
-use skep_objects::task::state;
+use skep_objects::task::{is_on_lost_node, state};
+use skep_orchestrator::MetricQuery;
 use skep_proto::{
+    leaving::is_leaving,
     skep::{
         DependencyCondition, Deployment, DeploymentPlan, DeploymentRequest, ServiceDependency,
         StackFile, StackService, deployment_request::Source,
@@ -37,9 +39,13 @@ pub const CRASHES: &str = "crashes";
 pub struct World {
     pub store: Store,
     pub deployer: Deployer,
+    pub clock: Clock,
+    /// What every Prometheus query returns.
+    pub metric: Arc<Mutex<Vec<f64>>>,
     /// How many tasks of each service were started.
     starts: Arc<Mutex<BTreeMap<String, usize>>>,
     loops: JoinSet<()>,
+    leaders: u64,
     _solo: Solo,
 }
 
@@ -57,19 +63,43 @@ impl World {
         let store = Store::new(Arc::new(move || time.now()), StdRng::seed_from_u64(1));
         let solo = lead_alone(&store);
         store.update(create_swarm).await.unwrap();
-        let (mut loops, allocator) = (JoinSet::new(), AllocatorStatus::default());
-        let starts = Arc::default();
+        let deployer = Deployer::new(store.clone(), clock.clone(), StdRng::seed_from_u64(3));
+        let (starts, metric) = (Arc::default(), Arc::default());
+        let mut world = World {
+            store,
+            deployer,
+            clock,
+            metric,
+            starts,
+            loops: JoinSet::new(),
+            leaders: 0,
+            _solo: solo,
+        };
+        world.restart_loops();
+        world
+    }
+
+    /// Starts the control loops anew, as the next leader does; without the controller of deployments.
+    pub fn restart_loops(&mut self) {
+        let (store, clock, allocator) =
+            (|| self.store.clone(), || self.clock.clone(), AllocatorStatus::default());
+        let metric = Arc::clone(&self.metric);
+        let query: MetricQuery =
+            Arc::new(move |_, _| Box::pin(std::future::ready(Ok(metric.lock().clone()))));
+        let mut loops = JoinSet::new();
         loops.spawn(skep_orchestrator::run(
-            store.clone(),
+            store(),
             allocator.cache(),
-            clock.clone(),
-            StdRng::seed_from_u64(2),
+            clock(),
+            StdRng::seed_from_u64(2 + 10 * self.leaders),
         ));
-        loops.spawn(skep_allocator::run(store.clone(), allocator));
-        loops.spawn(skep_scheduler::run(store.clone(), clock.clone()));
-        loops.spawn(work(store.clone(), clock.clone(), Arc::clone(&starts)));
-        let deployer = Deployer::new(store.clone(), clock, StdRng::seed_from_u64(3));
-        World { store, deployer, starts, loops, _solo: solo }
+        loops.spawn(skep_allocator::run(store(), allocator));
+        loops.spawn(skep_scheduler::run(store(), clock()));
+        loops.spawn(skep_orchestrator::supervise_updates(store(), query));
+        loops.spawn(skep_orchestrator::remove_obsolete_records(store()));
+        loops.spawn(skep_cron::run(store(), clock()));
+        loops.spawn(work(store(), clock(), Arc::clone(&self.starts)));
+        (self.loops, self.leaders) = (loops, self.leaders + 1);
     }
 
     pub fn start_controller(&mut self) {
@@ -221,6 +251,7 @@ async fn work(store: Store, clock: Clock, starts: Arc<Mutex<BTreeMap<String, usi
         let report = |tx: &mut Tx| {
             let changes: Vec<_> = tx
                 .all::<Task>()
+                .filter(|task| !is_on_lost_node(tx, task) && !is_leaving(task))
                 .filter_map(|task| Some((Task::clone(task), next_state(task)?)))
                 .collect();
             for (mut task, next) in changes {
@@ -253,7 +284,7 @@ fn next_state(task: &Task) -> Option<TaskState> {
         (_, desired) if desired > TaskState::Complete => TaskState::Shutdown,
         (TaskState::Running, _) if container.image.starts_with(EXITS) => TaskState::Complete,
         (TaskState::Running, _) if container.image == CRASHES => TaskState::Failed,
-        (_, desired) => desired.min(TaskState::Running),
+        (_, desired) => desired.clamp(TaskState::Ready, TaskState::Running),
     };
     (next > now).then_some(next)
 }

@@ -16,6 +16,7 @@ mod rollouts;
 mod samples;
 mod services;
 mod socket_mounts;
+mod workloads;
 
 use std::time::SystemTime;
 
@@ -62,6 +63,10 @@ const CHECKS: &[Check] = &[
     services::replicas,
     rollouts::paused_updates,
     rollouts::failing_tasks,
+    workloads::sticky_slots,
+    workloads::canaries,
+    workloads::scheduled_jobs,
+    workloads::specs,
     socket_mounts::sockets,
 ];
 

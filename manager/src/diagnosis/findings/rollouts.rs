@@ -10,13 +10,16 @@ use skep_objects::{
     names,
     task::{created_at, ended_by_itself, has_failed, is_alive, state},
 };
-use skep_proto::swarmkit::{Service, Task, TaskState, update_status::UpdateState};
+use skep_proto::{
+    canary::awaits_promotion,
+    swarmkit::{Service, Task, TaskState, update_status::UpdateState},
+};
 use skep_store::{By, Tables};
 
 use super::Facts;
 
 /// Services that are listed by each check.
-const LISTED_MAX: usize = 50;
+pub(super) const LISTED_MAX: usize = 50;
 /// A service keeps failing if so many of its tasks have failed …
 const FAILURES_MIN: usize = 3;
 /// … within this time.
@@ -28,6 +31,7 @@ pub fn paused_updates(facts: &Facts<'_>) -> Vec<Finding> {
         let update = service.update_status.as_ref();
         let update = update.filter(|own| {
             matches!(own.state(), UpdateState::Paused | UpdateState::RollbackPaused)
+                && !awaits_promotion(service)
         })?;
         let name = names::service(service);
         let what = format!("service {name}: {}", update.message);

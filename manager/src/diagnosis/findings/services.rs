@@ -1,7 +1,7 @@
 //! Services with fewer tasks than they should have.
 
 use skep_diagnosis::{Finding, Severity, finding::command};
-use skep_objects::{names, service::is_global};
+use skep_objects::{cron::is_scheduled, names, service::is_global};
 use skep_proto::{
     ids::ServiceId,
     skep::{ExplainResponse, TaskExplanation},
@@ -72,7 +72,7 @@ pub fn replicas(facts: &Facts<'_>) -> Vec<Finding> {
 /// How many tasks of a service run, and how many should, if that is more. Jobs end, so they have no such number.
 fn shortfall<'a>(tables: &Tables, service: &'a Service) -> Option<(u64, u64, &'a Service)> {
     let mode = service.spec.as_ref().and_then(|spec| spec.mode.as_ref());
-    if matches!(mode, Some(Mode::ReplicatedJob(_) | Mode::GlobalJob(_))) {
+    if matches!(mode, Some(Mode::ReplicatedJob(_) | Mode::GlobalJob(_))) || is_scheduled(service) {
         return None;
     }
     let status = service_status(tables, &service.id);

@@ -11,12 +11,14 @@ mod subject;
 use std::{collections::HashMap, sync::Arc, time::SystemTime};
 
 use skep_objects::{
+    cron::as_job,
     names,
     task::{is_wanted, state},
 };
 use skep_orchestrator::{MoveReport, predecessors};
 use skep_proto::{
     skep::{ExplainResponse, PlacementExplanation, TaskExplanation},
+    sticky::required_node,
     swarmkit::{Node, Task, TaskState},
 };
 use skep_scheduler::{
@@ -28,7 +30,7 @@ use skep_store::{Object as _, Tables};
 pub use reach::reach;
 pub use subject::Subject;
 
-use crate::networks;
+use crate::{networks, workloads};
 
 /// Tasks listed in one answer.
 const TASKS_LISTED_MAX: usize = 200;
@@ -50,8 +52,12 @@ pub fn explain(tables: &Tables, subject: &Subject, now: SystemTime) -> ExplainRe
         moves: MoveReport::new(tables, now.into()),
     };
     let tasks = tasks.into_iter().map(|task| explained.task(task)).collect();
-    let mut notes = service.map(|service| subject::notes(tables, service)).unwrap_or_default();
+    let mut notes =
+        service.map(|service| subject::notes(tables, &as_job(service))).unwrap_or_default();
     notes.extend(service.and_then(|service| reach(&explained.state, service)));
+    notes.extend(
+        service.into_iter().flat_map(|service| workloads::notes::of_service(tables, service, now)),
+    );
     ExplainResponse {
         service_id: service.map(|s| s.id.clone()).unwrap_or_default(),
         service_name: service.map(|s| names::service(s).to_owned()).unwrap_or_default(),
@@ -89,10 +95,16 @@ impl Explained<'_> {
     fn task(&mut self, task: &Arc<Task>) -> TaskExplanation {
         let status = task.status.clone().unwrap_or_default();
         let node = self.tables.get_text::<Node>(&task.node_id);
-        let (reason, placement) = match self.placement(task) {
+        let (mut reason, placement) = match self.placement(task) {
             Some(at) => (self.waiting(task, at), at),
             None => (self.elsewhere(task), 0),
         };
+        if let Some(slot) =
+            workloads::notes::awaited_slot(self.tables, task).filter(|_| !status.err.is_empty())
+        {
+            reason.text.clone_from(&status.err);
+            reason.hints.extend(workloads::notes::release_hints(self.tables, &slot));
+        }
         TaskExplanation {
             task_id: task.id.clone(),
             slot: task.slot,
@@ -113,9 +125,9 @@ impl Explained<'_> {
     fn placement(&mut self, task: &Task) -> Option<u32> {
         let looks = state(task) == TaskState::Pending as i32 && is_wanted(task);
         let id = task.id.parse().ok().filter(|_| looks)?;
-        let only = match task.node_id.parse() {
-            Ok(node) => Some(self.state.nodes().index_of(&node)?),
-            Err(_) => None,
+        let only = match required_node(task) {
+            Some(node) => Some(self.state.nodes().index_of(&node)?),
+            None => None,
         };
         let key = GroupKey::of(task, id);
         let Explained { tables, now, state, placements, seen, .. } = self;

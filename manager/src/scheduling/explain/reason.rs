@@ -2,11 +2,14 @@
 
 use skep_input::duration::duration_text;
 use skep_objects::{
+    cron::is_scheduled,
+    names,
     service::lost_after,
     task::{self, is_wanted},
 };
 use skep_orchestrator::{NoRestartReason, empty_slot_reason};
 use skep_proto::{
+    leaving,
     lost_nodes::{LOST_AFTER_LABEL, held_reason},
     prost_types::Duration,
     swarmkit::{
@@ -37,8 +40,9 @@ impl Reason {
 /// Of a task that does not look for a node.
 pub fn reason(tables: &Tables, task: &Task) -> Reason {
     let mut reason = of_state(tables, task);
-    let service = task.service_annotations.as_ref().map_or("", |service| &service.name);
-    if let Some(last) = empty_slot_reason(tables, task).and_then(|why| not_replaced(service, why)) {
+    let service = tables.get_text::<Service>(&task.service_id);
+    if let Some(last) = empty_slot_reason(tables, task).and_then(|why| not_replaced(service?, why))
+    {
         reason.text = format!("{}; {}", reason.text, last.text);
         reason.hints.extend(last.hints);
     }
@@ -77,9 +81,12 @@ fn of_state(tables: &Tables, task: &Task) -> Reason {
             "it is starting",
             "it counts as running when its health check succeeds; if this lasts, check its logs",
         ),
-        TaskState::Running => match is_wanted(task) {
-            true => Reason::of("nothing to do"),
-            false => Reason::of("it is being stopped"),
+        TaskState::Running => match (is_wanted(task), leaving::delay(task)) {
+            (true, _) => Reason::of("nothing to do"),
+            (false, Some(delay)) => Reason::of(format!(
+                "it is leaving: clients see it as stopped, and its engine stops it after {delay}"
+            )),
+            (false, None) => Reason::of("it is being stopped"),
         },
         TaskState::Complete => Reason::of("it completed its work; nothing to do"),
         TaskState::Shutdown => Reason::of("it was stopped"),
@@ -165,7 +172,7 @@ fn ended(state: TaskState, err: &str) -> Reason {
 }
 
 /// Why an ended task is not replaced; `None` if it simply completed.
-fn not_replaced(service: &str, why: NoRestartReason) -> Option<Reason> {
+fn not_replaced(service: &Service, why: NoRestartReason) -> Option<Reason> {
     let why = match why {
         NoRestartReason::Done => return None,
         NoRestartReason::PolicyNone => {
@@ -178,8 +185,13 @@ fn not_replaced(service: &str, why: NoRestartReason) -> Option<Reason> {
             format!("it was restarted {times} times; its restart policy does not allow more")
         }
     };
-    let hint = format!("to start it again, run `skep service update --force {service}`");
-    Some(Reason::with(why, hint))
+    Some(Reason::with(why, format!("to start it again, run `{}`", restart_command(service))))
+}
+
+/// The command that starts the tasks of a service again.
+pub fn restart_command(service: &Service) -> String {
+    let command = if is_scheduled(service) { "run" } else { "update --force" };
+    format!("skep service {command} {}", names::service(service))
 }
 
 fn image(task: &Task) -> Option<&str> {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use skep_objects::{
-    names,
+    cron::is_scheduled,
     task::{created_at, is_wanted},
 };
 use skep_orchestrator::{
@@ -14,7 +14,9 @@ use skep_orchestrator::{
     task::{Slot, slot_of},
 };
 use skep_proto::{
+    canary::step_message,
     ids::{ServiceId, TaskId},
+    leaving::is_leaving,
     swarmkit::{
         Service, Task, list_service_statuses_response::ServiceStatus, service_spec::Mode,
         update_status::UpdateState,
@@ -22,12 +24,13 @@ use skep_proto::{
 };
 use skep_store::{By, Tables};
 
+use super::reason::restart_command;
 use crate::control::service_status;
 
 /// One task, or the tasks of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// All wanted tasks, and the newest task of each slot without one.
+    /// All wanted and leaving tasks, and the newest task of each slot without one.
     Service(ServiceId),
     /// One task.
     Task(TaskId),
@@ -51,22 +54,24 @@ impl Subject {
     }
 }
 
-/// All wanted tasks, and the newest task of each slot without one.
+/// All wanted and leaving tasks, and the newest task of each slot without one.
 fn of_service(tables: &Tables, id: ServiceId) -> Vec<&Arc<Task>> {
     let Some(service) = tables.get::<Service>(&id) else { return Vec::new() };
     let mut slots: BTreeMap<Slot, Vec<&Arc<Task>>> = BTreeMap::new();
+    let mut leaving = Vec::new();
     for task in tables.find::<Task>(By::Service(id)).filter(|t| is_current_run(service, t)) {
         // A task of a global service that has lost its node belongs nowhere.
         let Some(place) = slot_of(service, task) else { continue };
         let shown = slots.entry(place).or_default();
         match shown.last() {
+            _ if is_leaving(task) => leaving.push(task),
             Some(other) if is_wanted(other) && !is_wanted(task) => {}
             Some(other) if is_wanted(other) && is_wanted(task) => shown.push(task),
             Some(other) if !is_wanted(task) && created_at(other) > created_at(task) => {}
             _ => *shown = vec![task],
         }
     }
-    slots.into_values().flatten().collect()
+    slots.into_values().flatten().chain(leaving).collect()
 }
 
 /// Notes on the whole service. The numbers are those of service lists.
@@ -90,6 +95,10 @@ pub fn notes(tables: &Tables, service: &Service) -> Vec<String> {
             format!("{running} of {desired_tasks} tasks are running, one per node")
         }
     }];
+    // Its runs say more than the tasks of the last one.
+    if is_scheduled(service) {
+        notes.clear();
+    }
     let tasks = of_service(tables, id);
     let (wanted, last): (Vec<&Arc<Task>>, Vec<&Arc<Task>>) =
         tasks.into_iter().partition(|task| is_wanted(task));
@@ -97,8 +106,8 @@ pub fn notes(tables: &Tables, service: &Service) -> Vec<String> {
     if given_up > 0 {
         notes.push(format!(
             "{given_up} of its tasks ended, and its restart policy does not replace them \
-             (to start them again, run `skep service update --force {}`)",
-            names::service(service)
+             (to start them again, run `{}`)",
+            restart_command(service)
         ));
     }
     if let Some(Mode::Replicated(mode)) = mode {
@@ -122,6 +131,7 @@ fn is_given_up(tables: &Tables, task: &Task) -> bool {
 fn update(service: &Service) -> Option<String> {
     let status = service.update_status.as_ref()?;
     let what = match status.state() {
+        _ if step_message(service).is_some() => return Some(status.message.clone()),
         UpdateState::Unknown | UpdateState::Completed | UpdateState::RollbackCompleted => {
             return None;
         }

@@ -81,6 +81,23 @@ impl Machine {
         block_in_place(|| process.stop()).unwrap();
     }
 
+    /// Kills `skepd` with SIGKILL.
+    pub fn kill_skepd(&self) {
+        block_in_place(|| drop(self.skepd.lock().take().expect("skepd is running")));
+    }
+
+    /// Joins the engine alone as a worker.
+    pub fn join_engine(&self, manager: &Machine, token: &str) {
+        self.engine_docker(&[
+            "swarm",
+            "join",
+            "--token",
+            token,
+            &manager.host().addr().to_string(),
+        ])
+        .unwrap();
+    }
+
     /// Restarts the engine, and waits until it answers.
     pub fn restart_engine(&self) {
         block_in_place(|| {

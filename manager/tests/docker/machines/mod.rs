@@ -1,10 +1,13 @@
 //! Machines as users have them: a Docker Engine and a paired `skepd`, both with their default paths.
 
 mod auto_engine;
+mod canary;
 mod curl;
+mod draining;
 mod machine;
 mod new_swarm;
 mod pairs;
 mod shop;
 mod shop_takeover;
 mod sockets;
+mod sticky;

@@ -6,6 +6,7 @@ services:
       - /traefik
       - --providers.swarm.exposedbydefault=false
       - --providers.swarm.refreshseconds=1
+      - --providers.providersthrottleduration=100ms
       - --entrypoints.web.address=:80
       - --log.level=WARN
       - --global.checknewversion=false

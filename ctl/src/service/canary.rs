@@ -1,0 +1,86 @@
+//! `skep service promote` and `abort`.
+
+use skep_proto::{
+    skep::{AbortCanariesRequest, CanarySelector, PromoteCanariesRequest, canary_selector::Target},
+    swarmkit::Service,
+};
+
+use super::wait::{Operation, WaitOptions};
+use crate::{
+    connect::Connection, errors::Failure, name_arg::NameArg, resolve::resolve, session::Session,
+};
+
+/// Continue a canary update with its next step, or with all tasks
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  skep service promote web")]
+pub struct Promote {
+    /// Also promote canaries that do not run, have failed, or whose query does not pass
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    wait: WaitOptions,
+    /// ID, ID prefix or name
+    #[arg(add = NameArg::OF_GROUP)]
+    service: String,
+}
+
+/// End a canary update, and return the canaries to the stable spec at once
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  skep service abort web")]
+pub struct Abort {
+    #[command(flatten)]
+    wait: WaitOptions,
+    /// ID, ID prefix or name
+    #[arg(add = NameArg::OF_GROUP)]
+    service: String,
+}
+
+impl Promote {
+    /// Prints the service as it was named, and waits until the next step holds or the update is complete.
+    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let service: Service = resolve(&session.connection, &self.service).await?;
+        promote(
+            &session.connection,
+            Target::ServiceId(service.id.clone()),
+            self.force,
+            &self.service,
+        )
+        .await?;
+        session.output.line(&self.service)?;
+        self.wait.wait(&session.connection, &service, Operation::Update).await
+    }
+}
+
+impl Abort {
+    /// Prints the service as it was named, and waits until all tasks have the stable spec.
+    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let service: Service = resolve(&session.connection, &self.service).await?;
+        abort(&session.connection, Target::ServiceId(service.id.clone()), &self.service).await?;
+        session.output.line(&self.service)?;
+        self.wait.wait(&session.connection, &service, Operation::Rollback).await
+    }
+}
+
+/// Promotes the canaries of the service or stack with this name, and returns their services.
+pub async fn promote(
+    connection: &Connection,
+    target: Target,
+    force: bool,
+    name: &str,
+) -> Result<Vec<Service>, Failure> {
+    let request =
+        PromoteCanariesRequest { selector: Some(CanarySelector { target: Some(target) }), force };
+    let reply = connection.workloads().promote_canaries(connection.request(request)).await;
+    Ok(reply.map_err(Failure::call(format!("promote {name}")))?.into_inner().services)
+}
+
+/// Aborts the canaries of the service or stack with this name, and returns their services.
+pub async fn abort(
+    connection: &Connection,
+    target: Target,
+    name: &str,
+) -> Result<Vec<Service>, Failure> {
+    let request = AbortCanariesRequest { selector: Some(CanarySelector { target: Some(target) }) };
+    let reply = connection.workloads().abort_canaries(connection.request(request)).await;
+    Ok(reply.map_err(Failure::call(format!("abort {name}")))?.into_inner().services)
+}

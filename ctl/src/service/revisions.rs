@@ -1,0 +1,176 @@
+//! `skep service history` and `diff`, and rollbacks to a revision.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use skep_deployer::references::container;
+use skep_diagnosis::finding::shortened;
+use skep_proto::{
+    skep::{ListRevisionsRequest, RestoreRevisionRequest, ServiceRevision},
+    swarmkit::{Service, ServiceSpec},
+};
+
+use super::{
+    diff::{Difference, differences},
+    dry_run,
+};
+use crate::{
+    connect::Connection,
+    errors::Failure,
+    name_arg::NameArg,
+    objects::Stored as _,
+    output::{Column, Format, ListOptions, column},
+    resolve::resolve,
+    session::Session,
+    shapes::{self, time},
+    task::without_digest,
+};
+
+const COLUMNS: &[Column] = &[
+    column("ID", "REVISION"),
+    column("CreatedAt", "CREATED"),
+    column("Status", "STATUS"),
+    column("Image", "IMAGE"),
+    column("Changes", "CHANGES"),
+];
+
+/// List the last ten revisions of a service
+#[derive(Debug, clap::Args)]
+pub struct History {
+    #[command(flatten)]
+    options: ListOptions,
+    /// ID, ID prefix or name
+    #[arg(add = NameArg::OF_GROUP)]
+    service: String,
+}
+
+/// Show the differences between two revisions of a service
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  skep service diff web\n  skep service diff web 3 5")]
+pub struct Diff {
+    /// ID, ID prefix or name
+    #[arg(add = NameArg::OF_GROUP)]
+    service: String,
+    /// Number of the older revision [default: the one before the current one]
+    from: Option<u64>,
+    /// Number of the newer revision [default: the current one]
+    to: Option<u64>,
+}
+
+impl History {
+    /// Prints a row for each revision, the newest first.
+    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let service: Service = resolve(&session.connection, &self.service).await?;
+        let revisions = list(&session.connection, &service).await?;
+        let is_table = self.options.format == Format::Table;
+        let row = |(at, revision)| row(revision, revisions.get(at + 1), is_table);
+        let rows: Vec<Value> = revisions.iter().enumerate().map(row).collect();
+        session.output.list(COLUMNS, &rows, &self.options)
+    }
+}
+
+fn row(revision: &ServiceRevision, before: Option<&ServiceRevision>, is_table: bool) -> Value {
+    let mut spec = revision.spec.clone();
+    let task = spec.as_mut().and_then(|spec| spec.task.as_deref_mut());
+    let image =
+        task.and_then(container).map(|container| container.image.clone()).unwrap_or_default();
+    let changes = match (before.and_then(|before| before.spec.as_ref()), &revision.spec) {
+        (_, None) => "too large to keep".to_owned(),
+        (None, _) => String::new(),
+        (Some(old), Some(new)) => {
+            let found = compared(old, new);
+            let fields: BTreeSet<&str> =
+                found.iter().map(|difference| short_name(difference.field())).collect();
+            shortened(&Vec::from_iter(fields))
+        }
+    };
+    json!({
+        "ID": revision.number,
+        "CreatedAt": time::ago_or_nothing(revision.created_at.as_ref()),
+        "Status": match (revision.replaced_at, revision.has_worked) {
+            (None, _) => "current",
+            (_, true) => "worked",
+            (_, false) => "unconfirmed",
+        },
+        "Image": if is_table { without_digest(&image).to_owned() } else { image },
+        "Changes": changes,
+    })
+}
+
+/// The part of a spec that a field belongs to: `Image`, `Labels`, `UpdateConfig`.
+fn short_name(field: &str) -> &str {
+    let mut parts =
+        field.split('.').skip_while(|part| matches!(*part, "TaskTemplate" | "ContainerSpec"));
+    parts.next().unwrap_or(field)
+}
+
+fn compared(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Difference> {
+    differences(&shapes::inspect::service_spec(old), &shapes::inspect::service_spec(new))
+}
+
+impl Diff {
+    /// Prints a line for each field that differs.
+    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let service: Service = resolve(&session.connection, &self.service).await?;
+        let revisions = list(&session.connection, &service).await?;
+        let number = |at: usize| revisions.get(at).map(|revision| revision.number);
+        let (Some(from), Some(to)) = (self.from.or(number(1)), self.to.or(number(0))) else {
+            return Err(Failure::Invalid(format!(
+                "service {} has no earlier revision",
+                service.name()
+            )));
+        };
+        let found =
+            compared(spec_of(&revisions, &service, from)?, spec_of(&revisions, &service, to)?);
+        if found.is_empty() {
+            session.output.line("No changes.")?;
+        }
+        found.iter().try_for_each(|difference| session.output.line(difference.line()))
+    }
+}
+
+/// Shows what a rollback to a revision would change.
+pub async fn dry_run(session: &mut Session, service: &Service, number: u64) -> Result<(), Failure> {
+    let revisions = list(&session.connection, service).await?;
+    dry_run::show(session, Some(service), spec_of(&revisions, service, number)?).await
+}
+
+/// Rolls a service back to a revision.
+pub async fn restore(
+    connection: &Connection,
+    service: &Service,
+    number: u64,
+) -> Result<Service, Failure> {
+    let doing = format!("roll {} back", service.name());
+    let request =
+        connection.request(RestoreRevisionRequest { service_id: service.id.clone(), number });
+    let reply = connection
+        .workloads()
+        .restore_revision(request)
+        .await
+        .map_err(Failure::call(doing.clone()))?;
+    reply.into_inner().service.ok_or(Failure::Incomplete { doing, missing: "service" })
+}
+
+async fn list(connection: &Connection, service: &Service) -> Result<Vec<ServiceRevision>, Failure> {
+    let request = connection.request(ListRevisionsRequest { service_id: service.id.clone() });
+    let reply = connection.workloads().list_revisions(request).await;
+    Ok(reply
+        .map_err(Failure::call(format!("list the revisions of {}", service.name())))?
+        .into_inner()
+        .revisions)
+}
+
+fn spec_of<'r>(
+    revisions: &'r [ServiceRevision],
+    service: &Service,
+    number: u64,
+) -> Result<&'r ServiceSpec, Failure> {
+    let revision = revisions.iter().find(|revision| revision.number == number);
+    revision.and_then(|revision| revision.spec.as_ref()).ok_or_else(|| {
+        let name = service.name();
+        Failure::Invalid(format!(
+            "revision {number} of service {name} is not kept; see 'skep service history {name}'"
+        ))
+    })
+}

@@ -1,0 +1,120 @@
+//! `skep stack promote` and `abort`: the canaries of all services of a stack, together.
+
+use skep_deployer::history::{History, Record};
+use skep_proto::{
+    skep::{DeploymentRequest, canary_selector::Target, deployment_request::Source},
+    swarmkit::Service,
+};
+
+use super::{deployments, fallback, follow::follow};
+use crate::{
+    errors::{Failure, one_line},
+    name_arg::NameArg,
+    objects::Stored as _,
+    service::{
+        canary::{abort, promote},
+        wait::{Operation, WaitOptions},
+    },
+    session::Session,
+};
+
+/// Promote the canaries of all services of a stack, or none if any has not passed
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  skep stack promote shop")]
+pub struct Promote {
+    /// Also promote canaries that do not run, have failed, or whose query does not pass
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    wait: WaitOptions,
+    /// Name of the stack
+    #[arg(add = NameArg::OF_GROUP)]
+    stack: String,
+}
+
+/// Abort all canaries of a stack, and undo the rest of their deployment
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  skep stack abort shop")]
+pub struct Abort {
+    #[command(flatten)]
+    wait: WaitOptions,
+    /// Name of the stack
+    #[arg(add = NameArg::OF_GROUP)]
+    stack: String,
+}
+
+impl Promote {
+    /// Prints a line for each service, and waits until the next step holds or the deployment has ended.
+    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let running = records(&session, &self.stack).await?.into_iter().rfind(Record::is_active);
+        let services = promote(
+            &session.connection,
+            Target::Stack(self.stack.clone()),
+            self.force,
+            &self.stack,
+        )
+        .await?;
+        report(&mut session, "Promoting", &services)?;
+        wait_for(&session, &services, &self.wait, Operation::Update).await?;
+        // The deployment may have more services, which have waited for these.
+        let mut holds = false;
+        for service in &services {
+            let now: Service = crate::resolve::resolve(&session.connection, &service.id).await?;
+            holds |= skep_proto::canary::step_message(&now).is_some();
+        }
+        match running.filter(|_| !holds && !self.wait.is_detached()) {
+            Some(record) => {
+                follow(&mut session, &self.stack, record.deployment.number, &[], &self.wait).await
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+impl Abort {
+    /// Prints a line for each service, and waits until the stack is as it was before.
+    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let records = records(&session, &self.stack).await?;
+        let services =
+            abort(&session.connection, Target::Stack(self.stack.clone()), &self.stack).await?;
+        report(&mut session, "Aborting", &services)?;
+        // Canaries of `docker stack deploy` or of single updates belong to no deployment.
+        let is_deploying = records.first().is_some_and(|newest| !newest.deployment.has_worked);
+        let Some(worked) =
+            records.iter().find(|record| record.deployment.has_worked).filter(|_| is_deploying)
+        else {
+            return wait_for(&session, &services, &self.wait, Operation::Rollback).await;
+        };
+        let source = Some(Source::RollbackTo(worked.deployment.number));
+        let request =
+            DeploymentRequest { stack: self.stack.clone(), source, ..DeploymentRequest::default() };
+        let plan = deployments::submit(&session.connection, &request).await?;
+        session.output.line(format!("Rolling back to deployment {}", plan.rollback_to))?;
+        let number = plan.deployment.map_or(0, |deployment| deployment.number);
+        follow(&mut session, &self.stack, number, &plan.services, &self.wait).await
+    }
+}
+
+/// The deployments of a stack, the newest first.
+async fn records(session: &Session, stack: &str) -> Result<Vec<Record>, Failure> {
+    let tables = fallback::read::history(&session.connection, stack).await?;
+    Ok(History::read(&tables, stack)?.records)
+}
+
+fn report(session: &mut Session, doing: &str, services: &[Service]) -> Result<(), Failure> {
+    services.iter().try_for_each(|service| {
+        session.output.line(format!("{doing} service {}", one_line(service.name())))
+    })
+}
+
+async fn wait_for(
+    session: &Session,
+    services: &[Service],
+    wait: &WaitOptions,
+    operation: Operation,
+) -> Result<(), Failure> {
+    for service in services {
+        wait.wait(&session.connection, service, operation).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,73 @@
+//! Events of Skep's own objects: the revisions of services, and the runs of scheduled jobs. Their ID is that of the service.
+
+use std::collections::BTreeMap;
+
+use skep_proto::{
+    skep::{JobRun, JobSchedule, ServiceRevision},
+    swarmkit::{
+        Object, Resource, SelectBy, WatchActionKind, object::Object as Of, select_by::By,
+        watch_message::Event,
+    },
+};
+use skep_resources::{decode, name};
+
+use super::ObjectEvent;
+
+pub const REVISION: &str = "revision";
+pub const RUN: &str = "run";
+
+/// Selects the resources that have events of this kind; `None` for SwarmKit's kinds.
+pub fn filter(kind: &str) -> Option<SelectBy> {
+    let prefix = match kind {
+        REVISION => name::<ServiceRevision>(&[""; 0]),
+        RUN => name::<JobSchedule>(&[""; 0]),
+        _ => return None,
+    };
+    Some(SelectBy { by: Some(By::NamePrefix(prefix)) })
+}
+
+/// The events in a change of a resource.
+pub fn events(event: &Event) -> Vec<ObjectEvent> {
+    let is_removal = event.action() == WatchActionKind::WatchActionRemove;
+    let Some(new) = resource(event.object.as_ref()).filter(|_| !is_removal) else {
+        return Vec::new();
+    };
+    let at = new.meta.and_then(|meta| meta.updated_at);
+    if let Ok(replaced) = decode::<ServiceRevision>(new) {
+        let attributes =
+            [("number".to_owned(), replaced.number.saturating_add(1).to_string())].into();
+        return vec![ObjectEvent {
+            kind: REVISION,
+            action: "create",
+            id: replaced.service_id,
+            attributes,
+            at,
+        }];
+    }
+    let Ok(JobSchedule { service_id, runs, .. }) = decode(new) else { return Vec::new() };
+    let old = resource(event.old_object.as_ref())
+        .and_then(|old| decode::<JobSchedule>(old).ok())
+        .unwrap_or_default();
+    let event = |run: &JobRun| {
+        let action = if run.finished_at.is_some() { "update" } else { "create" };
+        ObjectEvent { kind: RUN, action, id: service_id.clone(), attributes: attributes(run), at }
+    };
+    runs.iter().filter(|run| !old.runs.contains(run)).map(event).collect()
+}
+
+fn resource(object: Option<&Object>) -> Option<&Resource> {
+    match object?.object.as_ref()? {
+        Of::Resource(resource) => Some(resource),
+        _ => None,
+    }
+}
+
+fn attributes(run: &JobRun) -> BTreeMap<String, String> {
+    let values = [
+        ("number", (run.number > 0).then(|| run.number.to_string())),
+        ("state", Some(run.state().word().to_owned())),
+        ("due", run.last_due_at.or(run.due_at).map(|due| due.to_string())),
+        ("exitcode", run.exit_code.map(|code| code.to_string())),
+    ];
+    values.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+}

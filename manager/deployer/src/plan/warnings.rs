@@ -1,0 +1,41 @@
+//! Warns of services that may lose their local data, and of specs that probably do not mean what they say.
+
+use skep_objects::{sticky::may_lose_data, warnings::of_spec};
+use skep_proto::skep::ServiceChange;
+
+use crate::{Swarm, content::listed};
+
+/// Warnings about single services; `skep doctor` has the others.
+const WARNINGS_MAX: usize = 20;
+
+/// The warnings for the services that a deployment creates or changes.
+pub fn warnings(swarm: Swarm<'_>, changes: &[ServiceChange]) -> Vec<String> {
+    let of_change = |change: &ServiceChange| {
+        let warnings = change.new.iter().flat_map(of_spec);
+        warnings.map(|warning| format!("service {}: {warning}", change.name)).collect::<Vec<_>>()
+    };
+    local_data(swarm, changes)
+        .into_iter()
+        .chain(changes.iter().flat_map(of_change).take(WARNINGS_MAX))
+        .collect()
+}
+
+/// One warning for all services with local data that get new tasks, which may run on any of several nodes.
+fn local_data(swarm: Swarm<'_>, changes: &[ServiceChange]) -> Option<String> {
+    let may_move = |change: &&ServiceChange| {
+        let old = change.old.as_ref().and_then(|old| old.task.as_ref());
+        change
+            .new
+            .as_ref()
+            .is_some_and(|new| old != new.task.as_ref() && may_lose_data(swarm.tables, new))
+    };
+    let names: Vec<String> =
+        changes.iter().filter(may_move).map(|change| change.name.clone()).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "the new tasks of {} may start on another node, without the data in their volumes; give each the label \
+             skep.sticky=true, or skep.local-data=disposable if the data is not needed",
+            listed(names, ", ")
+        )
+    })
+}

@@ -1,0 +1,76 @@
+//! Whether a new spec starts a canary update, continues one, or ends one.
+
+use skep_objects::canary::CanaryPolicy;
+use skep_proto::{
+    prost_types::Timestamp,
+    skep::Canary,
+    swarmkit::{Service, ServiceSpec, UpdateStatus, update_status::UpdateState},
+};
+use skep_store::Tables;
+
+use super::CanaryUpdate;
+use crate::{dirty::has_same_containers, slot::replicas, update::config};
+
+/// Engines have one load balancer for all tasks of a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "canaries share the ports and the endpoint mode of the other tasks; change these in an update of their own, while no \
+     canary runs"
+)]
+pub struct PortsChange;
+
+/// The canary update for `new`, which is `old` with its next spec. If there is one, `new` gets the stable spec as its previous
+/// one, and its update status. `version` is that of the store.
+pub fn begin(
+    tables: &Tables,
+    old: &Service,
+    new: &mut Service,
+    version: u64,
+    now: Timestamp,
+) -> Result<Option<Canary>, PortsChange> {
+    let (Some(old_spec), Some(spec)) = (&old.spec, &new.spec) else { return Ok(None) };
+    let Ok(Some(policy)) = CanaryPolicy::of(spec) else { return Ok(None) };
+    let running = skep_resources::canary::get(tables, old);
+    if running.is_none() && has_same_containers(old_spec, spec) {
+        return Ok(None);
+    }
+    // A spec whose update has failed is not stable either.
+    let (stable, stable_version) = match &old.previous_spec {
+        Some(previous) if running.is_some() || config::state(old) == UpdateState::Paused => {
+            (previous, old.previous_spec_version)
+        }
+        _ => (old_spec, old.spec_version),
+    };
+    let has_no_tasks =
+        running.is_none() && [old, &*new].iter().any(|service| replicas(service) == Some(0));
+    if has_same_containers(stable, spec) || has_no_tasks {
+        return Ok(None);
+    }
+    if stable.endpoint.clone().unwrap_or_default() != spec.endpoint.clone().unwrap_or_default() {
+        return Err(PortsChange);
+    }
+
+    let continued = running.filter(|_| has_same_containers(old_spec, spec));
+    // After a failure, the same spec is a new attempt.
+    let since_version =
+        continued.as_ref().filter(|_| skep_proto::canary::step_message(old).is_some());
+    let record = Canary {
+        service_id: new.id.clone(),
+        spec_version: new.spec_version.unwrap_or_default().index,
+        step: continued.as_ref().map_or(0, |canary| canary.step),
+        since_version: since_version.map_or(version, |canary| canary.since_version),
+        is_holding: false,
+        is_ready: false,
+    };
+    let update = CanaryUpdate { record, policy };
+    // An abort does not undo scaling.
+    new.previous_spec = Some(ServiceSpec { mode: spec.mode, ..stable.clone() });
+    new.previous_spec_version = stable_version;
+    new.update_status = Some(UpdateStatus {
+        state: UpdateState::Updating.into(),
+        message: update.message("starting"),
+        started_at: Some(now),
+        completed_at: None,
+    });
+    Ok(Some(update.record))
+}

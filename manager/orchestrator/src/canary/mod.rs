@@ -1,0 +1,99 @@
+//! Canary updates: only a share of the slots gets the new spec, until that is promoted.
+//!
+//! The stable spec is the service's previous spec, so every kind of rollback returns to it. A slot is a canary if it holds a
+//! task of the new spec. All other slots are reconciled against the stable spec, so crashes and scaling spread nothing.
+//!
+//! `begin` decides whether a new spec starts a canary, `slots` chooses its slots, and `commands` promotes and aborts. The
+//! supervisor of updates judges the canaries.
+
+mod begin;
+mod commands;
+pub(crate) mod slots;
+
+use std::sync::Arc;
+
+use skep_objects::{canary::CanaryPolicy, cron::as_job};
+use skep_proto::{
+    canary::STEP_MESSAGE,
+    skep::Canary,
+    swarmkit::{Node, Service, update_status::UpdateState},
+};
+use skep_store::{StoreError, Tables, Tx};
+
+pub(crate) use self::commands::abort_with_stack;
+pub use self::{
+    begin::{PortsChange, begin},
+    commands::{abort, of_stack, promote},
+};
+use crate::{
+    nodes::is_eligible,
+    slot::replicas,
+    task::{SlotId, tasks_at},
+};
+
+/// A canary update that is under way.
+#[derive(Clone, Debug)]
+pub struct CanaryUpdate {
+    /// What is stored.
+    pub record: Canary,
+    /// What the labels say.
+    pub policy: CanaryPolicy,
+}
+
+impl CanaryUpdate {
+    /// The canary update of a service.
+    pub fn of(tables: &Tables, service: &Service) -> Option<CanaryUpdate> {
+        let record = skep_resources::canary::get(tables, service)?;
+        Some(CanaryUpdate { record, policy: CanaryPolicy::of(service.spec.as_ref()?).ok()?? })
+    }
+
+    /// How many slots are canaries at this step.
+    pub fn limit(&self, tables: &Tables, service: &Service) -> usize {
+        let tasks = match replicas(service) {
+            Some(replicas) => usize::try_from(replicas).unwrap_or(usize::MAX),
+            None => tables.all::<Node>().filter(|node| is_eligible(service, node)).count(),
+        };
+        self.policy.canaries(self.record.step, tasks)
+    }
+
+    /// The message of the update status.
+    pub(crate) fn message(&self, detail: &str) -> String {
+        let steps = self.policy.steps();
+        format!(
+            "{STEP_MESSAGE}{} of {steps}: {detail}",
+            self.record.step.saturating_add(1).min(steps)
+        )
+    }
+
+    /// Stores the record, and the state and message of the update.
+    pub(crate) fn store(
+        &self,
+        tx: &mut Tx,
+        mut service: Service,
+        state: UpdateState,
+        message: String,
+    ) -> Result<(), StoreError> {
+        let status = service.update_status.get_or_insert_default();
+        status.set_state(state);
+        status.message = message;
+        tx.update(service)?;
+        skep_resources::save(tx, &self.record)
+    }
+}
+
+/// The service with the tasks of its previous spec.
+pub(crate) fn stable(service: &Service) -> Service {
+    let mut stable = service.clone();
+    stable.spec.get_or_insert_default().task =
+        service.previous_spec.as_ref().and_then(|spec| spec.task.clone());
+    stable.spec_version = service.previous_spec_version;
+    stable
+}
+
+/// The service that a slot is reconciled against.
+pub(crate) fn service_at(tables: &Tables, at: SlotId) -> Option<Arc<Service>> {
+    let service = tables.get::<Service>(&at.service)?;
+    let is_stable = skep_resources::canary::get(tables, service).is_some()
+        && !slots::is_canary(tables, service, &tasks_at(tables, at));
+    Some(if is_stable { Arc::new(stable(service)) } else { as_job(service) })
+}

@@ -1,0 +1,93 @@
+//! Which slots are canaries, which become ones, and which return to the stable spec.
+
+use std::sync::Arc;
+
+use skep_objects::task::{is_alive, state};
+use skep_proto::swarmkit::{Node, Service, Task, TaskState};
+use skep_store::Tables;
+
+use super::stable;
+use crate::{
+    dirty::is_dirty, nodes::is_unavailable, restart::node_of, slot::holders, task::Slot,
+    update::UpdatePlan,
+};
+
+/// Whether a task of the service's new spec holds the slot.
+pub(crate) fn is_canary(tables: &Tables, service: &Service, tasks: &[&Arc<Task>]) -> bool {
+    holders(service, tasks).iter().any(|task| !is_dirty(service, task, node_of(task, tables)))
+}
+
+/// What a step changes.
+#[derive(Debug, Default)]
+pub(crate) struct StepPlan {
+    /// The slots that are canaries, or become ones, in order.
+    pub canaries: Vec<Slot>,
+    /// The slots that return to the stable spec now.
+    pub revert: Vec<Slot>,
+    /// Whether more will follow these.
+    pub is_unfinished: bool,
+}
+
+/// Plans a step with `limit` canaries. `slots` are those that the service keeps, and `updatable`, in order, those of them that
+/// can get a new task.
+pub(crate) fn plan(
+    tables: &Tables,
+    service: &Service,
+    limit: usize,
+    slots: &[&(Slot, Vec<&Arc<Task>>)],
+    updatable: &[Slot],
+) -> StepPlan {
+    let stable = stable(service);
+    // A task of a spec that came after the stable one, and was given up.
+    let is_abandoned = |task: &&Arc<Task>| {
+        let version =
+            |version: Option<skep_proto::swarmkit::Version>| version.unwrap_or_default().index;
+        is_alive(task)
+            && version(task.spec_version) > version(stable.spec_version)
+            && is_dirty(&stable, task, node_of(task, tables))
+    };
+    let runs = |tasks: &[&Arc<Task>]| {
+        tasks.iter().any(|task| is_alive(task) && state(task) == TaskState::Running as i32)
+    };
+    let has_node = |slot: &Slot| match slot {
+        Slot::Node(node) => !is_unavailable(tables.get::<Node>(node).map(|node| &**node)),
+        Slot::Number(_) => true,
+    };
+
+    // Canaries stay. Then come the slots that need a new task anyway, and those that are known to work.
+    let mut ranked: Vec<(bool, bool, bool, Slot)> = Vec::new();
+    let mut starting = 0;
+    for (slot, tasks) in slots.iter().filter(|(slot, _)| has_node(slot)) {
+        let is_canary = is_canary(tables, service, tasks);
+        let is_off_stable = is_canary || tasks.iter().any(is_abandoned);
+        if is_canary || updatable.binary_search(slot).is_ok() && !holders(service, tasks).is_empty()
+        {
+            ranked.push((!is_canary, !is_off_stable, !runs(tasks), *slot));
+        }
+        let is_starting = |task: &&Arc<Task>| {
+            is_alive(task) && task.desired_state == TaskState::Ready as i32
+                || is_alive(task)
+                    && (TaskState::Assigned as i32..TaskState::Running as i32)
+                        .contains(&state(task))
+        };
+        starting += usize::from(!is_off_stable && tasks.iter().any(is_starting));
+    }
+    ranked.sort_unstable();
+    let rest = ranked.split_off(limit.min(ranked.len()));
+    let mut plan = StepPlan {
+        canaries: ranked.into_iter().map(|(.., slot)| slot).collect(),
+        ..StepPlan::default()
+    };
+    plan.canaries.sort_unstable();
+
+    let mut room = UpdatePlan::of(service).parallelism.saturating_sub(starting);
+    for (_, _, is_down, slot) in rest.into_iter().filter(|(_, is_stable, ..)| !is_stable) {
+        if is_down || room > 0 {
+            room -= usize::from(!is_down);
+            plan.revert.push(slot);
+        } else {
+            plan.is_unfinished = true;
+        }
+    }
+    plan
+}

@@ -1,0 +1,45 @@
+//! Connection draining: before a planned stop, a task is leaving for the drain delay of its service.
+//!
+//! Its desired state changes at once, so proxies drop it. The dispatcher does not pass that on while the task has the label.
+//! A new leader waits the whole delay again, because proxies may have got no answer without one.
+
+use std::time::Duration;
+
+use skep_input::duration::{duration, duration_text};
+use skep_objects::{
+    service::{DRAIN_DELAY_MAX, drain_delay},
+    task::{is_wanted, state},
+};
+use skep_proto::{
+    ids::TaskId,
+    leaving::{self, LEAVING_LABEL},
+    swarmkit::{Service, Task, TaskState},
+};
+use skep_store::{StoreError, Tables, Tx};
+
+use super::{nodes::is_lost, restart::node_of};
+
+/// The label for a task that is about to be stopped; `None` if it stops at once.
+pub(super) fn label_for(tables: &Tables, task: &Task) -> Option<(String, String)> {
+    if !is_wanted(task) || state(task) != TaskState::Running as i32 {
+        return None;
+    }
+    let spec = tables.get_text::<Service>(&task.service_id)?.spec.as_ref()?;
+    let delay = drain_delay(spec).ok()?.filter(|_| !is_lost(node_of(task, tables)))?;
+    Some((LEAVING_LABEL.to_owned(), duration_text(delay)))
+}
+
+/// How long the task is leaving; `None` if it is not.
+pub(super) fn delay(task: &Task) -> Option<Duration> {
+    leaving::delay(task).map(|text| duration(text).unwrap_or_default().min(DRAIN_DELAY_MAX))
+}
+
+/// Lets the engine stop the task.
+pub(super) fn end(tx: &mut Tx, id: TaskId) -> Result<(), StoreError> {
+    if tx.get::<Task>(&id).is_some_and(|task| leaving::is_leaving(task)) {
+        tx.modify::<Task>(&id, |task| {
+            task.annotations.get_or_insert_default().labels.remove(LEAVING_LABEL);
+        })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,156 @@
+//! The revisions of a service: the specs that it has had. A spec is stored in the transaction that replaces it, so a service
+//! that is never updated has none.
+
+use prost::Message as _;
+use skep_objects::{
+    service::is_job,
+    sticky,
+    task::{is_wanted, state},
+};
+use skep_proto::{
+    prost_types::Timestamp,
+    role_constraint::Form,
+    skep::ServiceRevision,
+    swarmkit::{
+        Service, ServiceSpec, Task, TaskState, container_spec::PullOptions, service_spec::Mode,
+        task_spec::Runtime, update_config::FailureAction, update_status::UpdateState,
+    },
+};
+use skep_resources::{Typed as _, revision};
+use skep_store::{By, StoreError, Tables, Tx};
+
+use crate::{
+    dirty::is_dirty,
+    restart::node_of,
+    unix_micros::UnixMicros,
+    update::{UpdatePlan, config},
+};
+
+/// The revisions of a service, with the current one.
+const REVISIONS_MAX: usize = 10;
+
+/// Of a larger spec only the number is kept. A transaction holds the service with two specs, a new revision and a removed one.
+pub const REVISION_BYTES_MAX: usize = 64 << 10;
+
+/// The revisions of a service, the current one first, with the specs that a rollback would set.
+pub fn list(tables: &Tables, service: &Service, now: Timestamp) -> Vec<ServiceRevision> {
+    let mut revisions = revision::list(tables, &service.id);
+    revisions.push(current(tables, service, revisions.last(), now));
+    revisions.reverse();
+    for revision in &mut revisions {
+        revision.spec = revision
+            .spec
+            .take()
+            .zip(service.spec.as_ref())
+            .map(|(spec, current)| restored(spec, current));
+    }
+    revisions
+}
+
+/// `spec` with what a rollback leaves as it is in `current`.
+fn restored(mut spec: ServiceSpec, current: &ServiceSpec) -> ServiceSpec {
+    keep_scale_and_restarts(&mut spec, current);
+    sticky::keep_label(current, &mut spec);
+    spec
+}
+
+/// Gives `spec` the registry credentials of `current`.
+pub fn keep_credentials(spec: &mut ServiceSpec, current: &ServiceSpec) {
+    let credentials = match current.task.as_ref().and_then(|task| task.runtime.as_ref()) {
+        Some(Runtime::Container(container)) => container.pull_options.clone(),
+        _ => None,
+    };
+    set_credentials(spec, credentials);
+}
+
+fn set_credentials(spec: &mut ServiceSpec, credentials: Option<PullOptions>) {
+    if let Some(Runtime::Container(container)) =
+        spec.task.as_mut().and_then(|task| task.runtime.as_mut())
+    {
+        container.pull_options = credentials;
+    }
+}
+
+fn keep_scale_and_restarts(spec: &mut ServiceSpec, current: &ServiceSpec) {
+    if matches!(current.mode, Some(Mode::Replicated(_))) {
+        spec.mode = current.mode;
+    }
+    if let (Some(task), Some(current)) = (&mut spec.task, &current.task) {
+        task.force_update = current.force_update;
+    }
+}
+
+/// The spec as the user wrote it, without credentials.
+fn written(service: &Service) -> ServiceSpec {
+    let mut spec = service.spec.clone().unwrap_or_default();
+    set_credentials(&mut spec, None);
+    spec.task.iter_mut().for_each(|task| Form::Role.apply_to_task(task));
+    spec
+}
+
+fn current(
+    tables: &Tables,
+    service: &Service,
+    last: Option<&ServiceRevision>,
+    now: Timestamp,
+) -> ServiceRevision {
+    ServiceRevision {
+        service_id: service.id.clone(),
+        number: last.map_or(0, |last| last.number).saturating_add(1),
+        spec: Some(written(service)),
+        created_at: last
+            .map_or(service.meta.and_then(|meta| meta.created_at), |last| last.replaced_at),
+        replaced_at: None,
+        has_worked: has_worked(tables, service, now.into()),
+    }
+}
+
+/// Whether the update to the spec has completed. Without such a result, a task of the spec must have run for the monitor
+/// time, or have completed if it is a job's.
+fn has_worked(tables: &Tables, service: &Service, now: UnixMicros) -> bool {
+    let plan = UpdatePlan::of(service);
+    match config::state(service) {
+        _ if config::is_under_way(service) => return false,
+        UpdateState::Completed | UpdateState::RollbackCompleted
+            if plan.action != FailureAction::Continue =>
+        {
+            return true;
+        }
+        _ => {}
+    }
+    let works = |task: &Task| match is_job(service) {
+        true => state(task) == TaskState::Complete as i32,
+        false => {
+            let since = task.status.as_ref().map(UnixMicros::of_status).unwrap_or_default();
+            is_wanted(task)
+                && state(task) == TaskState::Running as i32
+                && !since.is_recent(plan.monitor, now)
+        }
+    };
+    let mut tasks =
+        service.id.parse().into_iter().flat_map(|id| tables.find::<Task>(By::Service(id)));
+    tasks.any(|task| works(task) && !is_dirty(service, task, node_of(task, tables)))
+}
+
+/// Stores the spec of `old`, which `new` has replaced, unless they differ only in replicas, forced restarts or credentials.
+pub(crate) fn keep(tx: &mut Tx, old: &Service, new: &Service) -> Result<(), StoreError> {
+    let (mut compared, next) = (written(old), written(new));
+    keep_scale_and_restarts(&mut compared, &next);
+    if compared == next {
+        return Ok(());
+    }
+    let mut revisions = revision::list(tx, &old.id);
+    let mut replaced = current(tx, old, revisions.last(), tx.now());
+    replaced.replaced_at = Some(tx.now());
+    replaced.spec.take_if(|spec| spec.encoded_len() > REVISION_BYTES_MAX);
+    skep_resources::save(tx, &replaced)?;
+    revisions.push(replaced);
+    if revisions.len() < REVISIONS_MAX {
+        return Ok(());
+    }
+    let last_worked = revisions.iter().rposition(|revision| revision.has_worked);
+    skep_resources::delete::<ServiceRevision>(
+        tx,
+        &revisions[usize::from(last_worked == Some(0))].key(),
+    )
+}

@@ -1,0 +1,164 @@
+//! Sticky slots: each new task is pinned to the node that has the slot's data.
+//!
+//! The scheduler records the node in the transaction that assigns a task. The orchestrator records it for tasks that ran
+//! before their service became sticky.
+
+use std::sync::Arc;
+
+use skep_objects::{
+    names,
+    sticky::is_sticky,
+    task::{has_ended, id, is_on_worker, is_wanted, state},
+};
+use skep_proto::{
+    ids::NodeId,
+    skep::StickySlot,
+    sticky::{self as label, pinned_node},
+    swarmkit::{Node, Service, Task, TaskState},
+};
+use skep_resources::sticky as records;
+use skep_store::{BATCH_CHANGES_MAX, By, StoreError, Tables, Tx};
+
+use super::{
+    nodes::is_lost,
+    restart::node_of,
+    task::{Slot, SlotId, tasks_at},
+};
+
+/// Why slots were not released.
+#[derive(Debug, thiserror::Error)]
+pub enum ReleaseError {
+    /// The state of the slots does not allow it.
+    #[error("{0}")]
+    Refused(String),
+    /// The store's own refusal.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// The node that has the data of a sticky slot: the one that runs its task, else the recorded one, else that of its last task.
+pub(super) fn data_node(
+    tables: &Tables,
+    service: &Service,
+    slot: u64,
+    tasks: &[&Arc<Task>],
+) -> Option<NodeId> {
+    let running = tasks.iter().filter(|task| occupies(tables, task)).max_by_key(|task| state(task));
+    if let Some(task) = running {
+        return task.node_id.parse().ok();
+    }
+    if let Some(record) = records::get(tables, names::service(service), slot) {
+        return record.node_id.parse().ok();
+    }
+    let assigned = tasks.iter().filter(|task| !task.node_id.is_empty());
+    assigned.max_by_key(|task| state(task) != TaskState::Rejected as i32)?.node_id.parse().ok()
+}
+
+/// Whether the task is wanted, and a node that is up has it.
+fn occupies(tables: &Tables, task: &Task) -> bool {
+    is_wanted(task) && is_on_worker(task) && !is_lost(node_of(task, tables))
+}
+
+/// Pins a new task of the service, if its slot is sticky and has a node.
+pub fn pin(tables: &Tables, service: &Service, task: &mut Task) {
+    if let (true, Ok(service_id)) = (is_sticky(tables, service), service.id.parse()) {
+        let tasks = tasks_at(tables, SlotId { service: service_id, slot: Slot::Number(task.slot) });
+        label::pin(task, data_node(tables, service, task.slot, &tasks));
+    }
+}
+
+/// Records the node of a slot, if it is sticky.
+pub(super) fn record(tx: &mut Tx, service: &Service, at: SlotId) -> Result<(), StoreError> {
+    let (Slot::Number(slot), true) = (at.slot, is_sticky(tx, service)) else { return Ok(()) };
+    match data_node(tx, service, slot, &tasks_at(tx, at)) {
+        Some(node) => records::set(tx, names::service(service), slot, Some(node)),
+        None => Ok(()),
+    }
+}
+
+/// Whether an earlier task of the slot may still write to the data of this new one: on a node that is down, or of a removed
+/// service with the same name.
+pub(super) fn has_earlier_writer(tables: &Tables, new: &Task) -> bool {
+    let Some(node) = pinned_node(new) else { return false };
+    tables.find::<Task>(By::Node(node)).any(|old| {
+        old.slot == new.slot
+            && is_on_worker(old)
+            && (!is_wanted(old) || old.service_id != new.service_id)
+            && service_name(old).eq_ignore_ascii_case(service_name(new))
+    })
+}
+
+fn service_name(task: &Task) -> &str {
+    task.service_annotations.as_ref().map_or("", |annotations| &annotations.name)
+}
+
+/// Whether the task waits for the node that has its data.
+pub fn is_waiting(task: &Task) -> bool {
+    is_wanted(task) && task.node_id.is_empty() && !has_ended(task) && pinned_node(task).is_some()
+}
+
+/// Releases slots of the service with this name, or moves them `to` another node. Without a slot it takes those whose tasks
+/// wait, or all of a service without tasks. Returns their former records.
+pub fn release(
+    tx: &mut Tx,
+    name: &str,
+    slot: Option<u64>,
+    to: Option<NodeId>,
+) -> Result<Vec<StickySlot>, ReleaseError> {
+    let service = tx
+        .find_one::<Service>(By::Name(name.to_owned()))
+        .and_then(|service| service.id.parse().ok());
+    let tasks = service.into_iter().flat_map(|id| tx.find::<Task>(By::Service(id)));
+    let tasks: Vec<Arc<Task>> =
+        tasks.filter(|task| is_wanted(task) && !has_ended(task)).cloned().collect();
+    let released = choose(tx, name, slot, &tasks)?;
+    for record in &released {
+        match service.is_none() && to.is_none() {
+            true => skep_resources::delete::<StickySlot>(tx, &records::key(name, record.slot))?,
+            false => records::set(tx, &record.service_name, record.slot, to)?,
+        }
+        let unassigned =
+            tasks.iter().filter(|task| task.slot == record.slot && task.node_id.is_empty());
+        for id in unassigned.filter_map(|task| id(task)) {
+            tx.modify::<Task>(&id, |task| label::pin(task, to))?;
+        }
+    }
+    Ok(released)
+}
+
+fn choose(
+    tables: &Tables,
+    name: &str,
+    slot: Option<u64>,
+    alive: &[Arc<Task>],
+) -> Result<Vec<StickySlot>, ReleaseError> {
+    let refused = |why: String| Err(ReleaseError::Refused(why));
+    let mut chosen = records::list(tables, name);
+    chosen.retain(|record| slot.is_none_or(|slot| slot == record.slot));
+    if chosen.is_empty() {
+        let slot = slot.map(|slot| format!(".{slot}")).unwrap_or_default();
+        return refused(format!("{name}{slot} is not kept on any node"));
+    }
+    let waits =
+        |record: &StickySlot| alive.iter().any(|task| task.slot == record.slot && is_waiting(task));
+    if slot.is_none() && !alive.is_empty() {
+        chosen.retain(waits);
+    }
+    let is_chosen = |task: &&Arc<Task>| {
+        chosen.is_empty() || chosen.iter().any(|record| record.slot == task.slot)
+    };
+    if let Some(task) = alive.iter().filter(is_chosen).find(|task| occupies(tables, task)) {
+        let node = tables.get_text::<Node>(&task.node_id).map_or("", |node| names::hostname(node));
+        return refused(format!(
+            "{name}.{} is running on {node}; to move it, first drain the node or scale the service to 0",
+            task.slot
+        ));
+    }
+    match chosen.len() {
+        0 => refused(format!("no task of {name} waits for its node")),
+        count if count > BATCH_CHANGES_MAX => {
+            refused(format!("{count} slots are too many at once; name single slots"))
+        }
+        _ => Ok(chosen),
+    }
+}

@@ -1,0 +1,265 @@
+//! Judges an update from its tasks, its query and the time: whether its canaries hold or are promoted, and whether it has
+//! failed. It has no store and no clock. Times are kept in memory, so a new leader waits for each of them again.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use skep_input::duration::duration_text;
+use skep_objects::{
+    canary::Gate,
+    service::{drain_delay, progress_deadline},
+    task::{ended_by_itself, id, is_alive, is_on_lost_node, state},
+};
+use skep_proto::{
+    canary::WAITING_MESSAGE,
+    ids::TaskId,
+    swarmkit::{Service, Task, TaskState, update_config::FailureAction},
+};
+use skep_store::{By, Tables};
+use tokio::time::Instant;
+
+use super::{UpdatePlan, report::failure_of};
+use crate::{canary::CanaryUpdate, dirty::is_dirty, restart::node_of, task::slot_of};
+
+/// Time between two evaluations of a query.
+const QUERY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Consecutive results out of range that abort a canary.
+const FAILED_RESULTS_MAX: u32 = 3;
+
+/// In a query, this stands for the IDs of the canaries, as a regular expression.
+const TASKS_PLACEHOLDER: &str = "{{tasks}}";
+
+/// Canaries that are named in a query.
+const QUERIED_TASKS_MAX: usize = 100;
+
+/// What to do about an update.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Verdict {
+    /// The canaries of the step are not all healthy.
+    Starting(String),
+    /// They are.
+    Holding {
+        detail: String,
+        /// Whether the query passes, if there is one.
+        is_ready: bool,
+    },
+    Promote,
+    /// The failure action applies.
+    Fail(String),
+    Abort(String),
+}
+
+/// The last result of a query.
+#[derive(Clone, Debug, PartialEq)]
+enum Sample {
+    Passed,
+    /// With the value, and how many results in a row were out of range.
+    Failed(f64, u32),
+    /// With the reason.
+    NoData(String),
+}
+
+/// The time in which the same canaries have been running.
+#[derive(Debug)]
+struct Healthy {
+    tasks: BTreeSet<TaskId>,
+    since: Instant,
+    sample: Option<Sample>,
+    next_query_at: Instant,
+}
+
+/// What is remembered about one update.
+#[derive(Debug, Default)]
+pub(crate) struct Judge {
+    /// The version of the spec and the step.
+    stage: Option<(u64, Option<u32>)>,
+    /// The most new tasks that have run in this stage, and when that was reached.
+    progress: Option<(usize, Instant)>,
+    healthy: Option<Healthy>,
+}
+
+impl Judge {
+    /// The verdict on the update of a service; `None` if there is nothing to say.
+    pub(crate) fn judge(
+        &mut self,
+        tables: &Tables,
+        service: &Service,
+        now: Instant,
+    ) -> Option<Verdict> {
+        let canary = CanaryUpdate::of(tables, service);
+        let step = canary.as_ref().map(|canary| canary.record.step);
+        let stage = Some((service.spec_version.unwrap_or_default().index, step));
+        if self.stage != stage {
+            // Scaling does not change the health of the canaries.
+            self.healthy.take_if(|_| self.stage.map(|(_, step)| step) != Some(step));
+            (self.stage, self.progress) = (stage, None);
+        }
+        let tasks = tables.find::<Task>(By::Service(service.id.parse().ok()?)).map(|task| &**task);
+        let new: Vec<&Task> =
+            tasks.filter(|task| !is_dirty(service, task, node_of(task, tables))).collect();
+        let runs = |task: &&&Task| {
+            is_alive(task)
+                && state(task) == TaskState::Running as i32
+                && !is_on_lost_node(tables, task)
+        };
+        let running: BTreeSet<TaskId> =
+            new.iter().filter(runs).filter_map(|task| id(task)).collect();
+        if self.progress.is_none_or(|(most, _)| running.len() > most) {
+            self.progress = Some((running.len(), now));
+        }
+        let Some(canary) = canary else { return self.overdue(service, &new, now) };
+
+        let (limit, count) = (canary.limit(tables, service), running.len());
+        if let Some(task) = failure(service, &canary, &new, limit) {
+            return Some(Verdict::Fail(failure_of(tables, task)));
+        }
+        if limit == 0 {
+            (self.healthy, self.progress) = (None, None);
+            return Some(Verdict::Holding {
+                detail: "no canary runs; the service has no tasks".to_owned(),
+                is_ready: false,
+            });
+        }
+        if count < limit {
+            self.healthy = None;
+        } else if let Some(verdict) = self.hold(service, &canary, running, now)? {
+            self.progress = Some((count, now));
+            return Some(verdict);
+        }
+        let starting =
+            || Verdict::Starting(format!("{} of {limit} canaries run", count.min(limit)));
+        Some(self.overdue(service, &new, now).unwrap_or_else(starting))
+    }
+
+    /// The verdict on canaries that all run. `Some(None)` during the monitor time, and `None` while a new leader has not
+    /// evaluated the query of a step that holds.
+    fn hold(
+        &mut self,
+        service: &Service,
+        canary: &CanaryUpdate,
+        tasks: BTreeSet<TaskId>,
+        now: Instant,
+    ) -> Option<Option<Verdict>> {
+        let count = tasks.len();
+        self.healthy.take_if(|healthy| healthy.tasks != tasks);
+        let healthy = self.healthy.get_or_insert(Healthy {
+            tasks,
+            since: now,
+            sample: None,
+            next_query_at: now,
+        });
+        let (policy, time) = (&canary.policy, now - healthy.since);
+        if let (Some(Sample::Failed(value, FAILED_RESULTS_MAX..)), Some(gate)) =
+            (&healthy.sample, &policy.gate)
+        {
+            let (side, limit) = if value > gate.range.end() {
+                ("above", gate.range.end())
+            } else {
+                ("below", gate.range.start())
+            };
+            return Some(Some(Verdict::Abort(format!(
+                "the query returned {value}, which is {side} {limit}"
+            ))));
+        }
+        if time < UpdatePlan::of(service).monitor && !canary.record.is_holding {
+            return Some(None);
+        }
+        let obstacle = match (&policy.gate, &healthy.sample) {
+            (None, _) | (_, Some(Sample::Passed)) => None,
+            (_, None) => return (!canary.record.is_holding).then_some(None),
+            (_, Some(Sample::Failed(..))) => {
+                Some("the result of the query is out of range".to_owned())
+            }
+            (_, Some(Sample::NoData(why))) => Some(format!("the query has no data: {why}")),
+        };
+        let next = match (&obstacle, policy.promote_after) {
+            (Some(obstacle), _) => obstacle.clone(),
+            (None, Some(after)) if time >= after => return Some(Some(Verdict::Promote)),
+            (None, Some(after)) => format!("promotion after {} of health", duration_text(after)),
+            (None, None) => WAITING_MESSAGE.to_owned(),
+        };
+        let canaries =
+            if count == 1 { "1 canary runs".to_owned() } else { format!("{count} canaries run") };
+        Some(Some(Verdict::Holding {
+            detail: format!("{canaries}; {next}"),
+            is_ready: obstacle.is_none(),
+        }))
+    }
+
+    /// The failure of an update that has passed its progress deadline. Configured pauses do not count.
+    fn overdue(&self, service: &Service, new: &[&Task], now: Instant) -> Option<Verdict> {
+        let (spec, plan) = (service.spec.as_ref()?, UpdatePlan::of(service));
+        let deadline = progress_deadline(spec).ok()??;
+        let pauses = [plan.delay, plan.monitor, drain_delay(spec).ok()?.unwrap_or_default()];
+        if now - self.progress?.1 < pauses.into_iter().fold(deadline, Duration::saturating_add) {
+            return None;
+        }
+        let waiting =
+            new.iter().filter(|task| is_alive(task) && state(task) < TaskState::Running as i32);
+        let status = waiting
+            .filter_map(|task| task.status.as_ref())
+            .max_by_key(|status| !status.err.is_empty());
+        let cause = status.map(|status| match status.err.as_str() {
+            "" => format!(": a task is still {}", status.state().as_str_name().to_lowercase()),
+            error => format!(": {error}"),
+        });
+        Some(Verdict::Fail(format!(
+            "no progress for {}{}",
+            duration_text(deadline),
+            cause.unwrap_or_default()
+        )))
+    }
+
+    /// The query to evaluate now, and the start of the healthy time that its result belongs to.
+    pub(crate) fn due_query(&mut self, gate: &Gate, now: Instant) -> Option<(String, Instant)> {
+        let healthy = self.healthy.as_mut().filter(|healthy| healthy.next_query_at <= now)?;
+        healthy.next_query_at = now + QUERY_INTERVAL;
+        let ids: Vec<&str> =
+            healthy.tasks.iter().take(QUERIED_TASKS_MAX).map(|id| id.as_str()).collect();
+        Some((gate.query.replace(TASKS_PLACEHOLDER, &ids.join("|")), healthy.since))
+    }
+
+    /// Takes the result of a [`due_query`](Self::due_query). An empty result or NaN neither passes nor fails.
+    pub(crate) fn take_result(
+        &mut self,
+        gate: &Gate,
+        since: Instant,
+        result: Result<Vec<f64>, String>,
+    ) {
+        let Some(healthy) = self.healthy.as_mut().filter(|healthy| healthy.since == since) else {
+            return;
+        };
+        let failed = if let Some(Sample::Failed(_, count)) = healthy.sample { count } else { 0 };
+        let sample = |values: Vec<f64>| match values
+            .iter()
+            .find(|value| !value.is_nan() && !gate.range.contains(value))
+        {
+            Some(value) => Sample::Failed(*value, failed + 1),
+            None if values.is_empty() => Sample::NoData("the result is empty".to_owned()),
+            None if values.iter().any(|value| value.is_nan()) => {
+                Sample::NoData("the result is NaN".to_owned())
+            }
+            None => Sample::Passed,
+        };
+        healthy.sample = Some(result.map_or_else(Sample::NoData, sample));
+    }
+}
+
+/// A canary that has failed in this step, if more have than the update tolerates. Canaries are monitored while they hold.
+fn failure(
+    service: &Service,
+    canary: &CanaryUpdate,
+    new: &[&Task],
+    limit: usize,
+) -> Option<TaskId> {
+    let plan = UpdatePlan::of(service);
+    let version = |task: &Task| task.meta.and_then(|meta| meta.version).unwrap_or_default().index;
+    let failed = || {
+        new.iter()
+            .filter(|task| ended_by_itself(task) && version(task) > canary.record.since_version)
+    };
+    let slots: BTreeSet<_> = failed().map(|task| slot_of(service, task)).collect();
+    let is_tolerated = plan.action == FailureAction::Continue
+        || slots.len() as f32 / limit.max(1) as f32 <= plan.max_failure_ratio;
+    failed().next().filter(|_| !is_tolerated).and_then(|task| id(task))
+}

@@ -1,0 +1,59 @@
+//! The runs of scheduled jobs.
+
+use skep_objects::cron::is_scheduled;
+use skep_proto::{
+    skep::{JobRun, JobSchedule},
+    swarmkit::Service,
+};
+use skep_store::Tables;
+
+use crate::Typed;
+
+/// The newest runs whose tasks, and so whose logs, are kept.
+const RUNS_WITH_TASKS: usize = 5;
+
+impl Typed for JobSchedule {
+    const KIND: &'static str = "skep.job-schedule";
+    const MESSAGE: &'static str = "skep.v1.JobSchedule";
+    const VERSION: u32 = 1;
+
+    fn key(&self) -> Vec<String> {
+        vec![self.service_id.clone()]
+    }
+}
+
+/// What a job has done; empty if nothing is known.
+pub fn get(tables: &Tables, service_id: &str) -> JobSchedule {
+    crate::get(tables, &[service_id]).ok().flatten().unwrap_or_default()
+}
+
+/// The current iteration of a job.
+pub fn iteration(service: &Service) -> u64 {
+    service.job_status.and_then(|status| status.job_iteration).map_or(0, |version| version.index)
+}
+
+/// Whether the service is a scheduled job between two runs, which gets no tasks.
+pub fn is_idle(tables: &Tables, service: &Service) -> bool {
+    if !is_scheduled(service) {
+        return false;
+    }
+    let has_run = service.job_status.is_some_and(|status| status.last_execution.is_some());
+    !has_run
+        || match crate::get::<JobSchedule>(tables, &[&service.id]) {
+            Ok(record) => {
+                record.is_some_and(|record| record.closed_iteration == Some(iteration(service)))
+            }
+            Err(_) => true,
+        }
+}
+
+/// The last run that has failed.
+pub fn last_failure(record: &JobSchedule) -> Option<&JobRun> {
+    record.runs.iter().rfind(|run| run.state().is_failure())
+}
+
+/// Whether the tasks of an iteration are kept: those of the newest runs, and of the last one that has failed.
+pub fn keeps_tasks(record: &JobSchedule, iteration: u64) -> bool {
+    let newest = record.runs.iter().rev().filter(|run| run.number > 0).take(RUNS_WITH_TASKS);
+    newest.chain(last_failure(record)).any(|run| run.iteration == iteration)
+}

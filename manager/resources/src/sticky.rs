@@ -1,0 +1,51 @@
+//! The nodes of sticky slots.
+
+use skep_objects::names;
+use skep_proto::{ids::NodeId, skep::StickySlot, swarmkit::Node};
+use skep_store::{StoreError, Tables, Tx};
+
+use crate::{Typed, save};
+
+impl Typed for StickySlot {
+    const KIND: &'static str = "skep.sticky-slot";
+    const MESSAGE: &'static str = "skep.v1.StickySlot";
+    const VERSION: u32 = 1;
+
+    fn key(&self) -> Vec<String> {
+        key(&self.service_name, self.slot)
+    }
+}
+
+/// The key of a slot. Names of services are unique without case.
+pub fn key(service_name: &str, slot: u64) -> Vec<String> {
+    vec![service_name.to_lowercase(), slot.to_string()]
+}
+
+/// The record of a slot.
+pub fn get(tables: &Tables, service_name: &str, slot: u64) -> Option<StickySlot> {
+    crate::get(tables, &key(service_name, slot)).ok().flatten()
+}
+
+/// The records of a service, by slot.
+pub fn list(tables: &Tables, service_name: &str) -> Vec<StickySlot> {
+    let mut slots: Vec<StickySlot> =
+        crate::list(tables, &[&service_name.to_lowercase()]).flatten().collect();
+    slots.sort_by_key(|record| record.slot);
+    slots
+}
+
+/// Records the node of a slot, or that it has none.
+pub fn set(
+    tx: &mut Tx,
+    service_name: &str,
+    slot: u64,
+    node: Option<NodeId>,
+) -> Result<(), StoreError> {
+    let node_id = node.map(|node| node.to_string()).unwrap_or_default();
+    if get(tx, service_name, slot).is_some_and(|record| record.node_id == node_id) {
+        return Ok(());
+    }
+    let hostname =
+        tx.get_text::<Node>(&node_id).map_or("", |node| names::hostname(node)).to_owned();
+    save(tx, &StickySlot { service_name: service_name.to_owned(), slot, node_id, hostname })
+}

@@ -1,0 +1,112 @@
+//! Sticky slots that wait, canaries, scheduled jobs that fail, and specs that probably do not mean what they say.
+
+use std::sync::Arc;
+
+use skep_cron::Policy;
+use skep_diagnosis::{Finding, Severity, finding::command};
+use skep_objects::{
+    cluster::{SWARM_CRONJOB_LABEL, is_on},
+    cron::{has_cronjob_labels, is_scheduled},
+    names,
+};
+use skep_proto::{
+    canary::step_message,
+    skep::JobRunState,
+    swarmkit::{Service, Task},
+};
+use skep_resources::job_schedule;
+use skep_shapes::words::capitalized;
+use skep_store::Tables;
+
+use super::{Facts, rollouts::LISTED_MAX};
+use crate::workloads::notes;
+
+fn of_services<F: IntoIterator<Item = Finding>>(
+    facts: &Facts<'_>,
+    check: impl Fn(&Tables, &Service) -> F,
+) -> Vec<Finding> {
+    let Some(tables) = facts.tables else { return Vec::new() };
+    let findings = tables.all::<Service>().flat_map(|service| {
+        check(tables, service).into_iter().map(|finding| finding.objects([&service.id]))
+    });
+    findings.take(LISTED_MAX).collect()
+}
+
+/// Tasks that wait for the node that has their data.
+pub fn sticky_slots(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(tables) = facts.tables else { return Vec::new() };
+    let finding = |task: &Arc<Task>| {
+        let slot = notes::awaited_slot(tables, task)?;
+        let why = task.status.as_ref().map(|status| &status.err).filter(|why| !why.is_empty())?;
+        let advice = format!(
+            "Bring the node back; or {}.",
+            notes::release_hints(tables, &slot).join("; or ")
+        );
+        let what = format!("sticky task {}: {why}", names::task(task));
+        Some(
+            Finding::new("sticky-slots", Severity::Warning, what, advice)
+                .objects([&task.service_id]),
+        )
+    };
+    tables.all::<Task>().filter_map(finding).take(LISTED_MAX).collect()
+}
+
+/// Canary updates that hold until somebody acts.
+pub fn canaries(facts: &Facts<'_>) -> Vec<Finding> {
+    of_services(facts, |tables, service| {
+        let (name, message) = (names::service(service), step_message(service)?);
+        let canary =
+            skep_resources::canary::get(tables, service).filter(|canary| canary.is_holding)?;
+        let is_automatic = canary.is_ready && !skep_proto::canary::awaits_promotion(service);
+        let finding = Finding::new(
+            "service-canary",
+            Severity::Warning,
+            format!("service {name}: {message}"),
+            "Continue, or go back:",
+        );
+        (!is_automatic).then(|| {
+            finding
+                .commands(["promote", "abort"].map(|verb| command(["skep", "service", verb, name])))
+        })
+    })
+}
+
+/// Jobs whose last run has failed, or whose last due time started none.
+pub fn scheduled_jobs(facts: &Facts<'_>) -> Vec<Finding> {
+    of_services(facts, |tables, service| {
+        let record = is_scheduled(service).then(|| job_schedule::get(tables, &service.id))?;
+        let last = record.runs.iter().rfind(|run| run.state() != JobRunState::Running)?;
+        let severity = match last.state() {
+            JobRunState::Failed | JobRunState::TimedOut => Severity::Problem,
+            JobRunState::Skipped | JobRunState::Missed | JobRunState::Replaced => Severity::Warning,
+            JobRunState::Running | JobRunState::Succeeded => return None,
+        };
+        let name = names::service(service);
+        let what = format!("job {name}: {}", notes::describe_run(last));
+        let finding = Finding::new("scheduled-jobs", severity, what, "See its runs and logs:");
+        Some(
+            finding.commands(["runs", "logs"].map(|verb| command(["skep", "service", verb, name]))),
+        )
+    })
+}
+
+/// Labels without effect, local data that may be left behind, and two writers on one volume.
+pub fn specs(facts: &Facts<'_>) -> Vec<Finding> {
+    let obeys_cronjobs = is_on(facts.cluster(), SWARM_CRONJOB_LABEL);
+    of_services(facts, |tables, service| {
+        let Some(spec) = &service.spec else { return Vec::new() };
+        let mut warnings = notes::warnings(tables, spec);
+        if obeys_cronjobs
+            && has_cronjob_labels(spec)
+            && let Err(invalid) = Policy::of_cronjob(spec)
+        {
+            warnings.push(format!("it is not scheduled: {invalid}"));
+        }
+        let finding = |warning: String| {
+            let (what, advice) = warning.split_once("; ").unwrap_or((&warning, ""));
+            let what = format!("service {}: {what}", names::service(service));
+            Finding::new("service-spec", Severity::Warning, what, capitalized(advice))
+        };
+        warnings.into_iter().map(finding).collect()
+    })
+}

@@ -1,0 +1,10 @@
+//! Sticky slots, canaries, revisions and scheduled jobs, as operators see them. The orchestrator and `skep-cron` have the rules.
+
+mod metrics;
+pub mod notes;
+pub mod prometheus;
+mod service;
+#[cfg(test)]
+mod tests;
+
+pub use self::{metrics::register as register_metrics, service::WorkloadsService};

@@ -1,0 +1,134 @@
+//! Sentences about sticky slots, leaving tasks, canaries, revisions and schedules, for explanations and dry runs.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use skep_cron::Policy;
+use skep_diagnosis::finding::{counted, shortened};
+use skep_input::duration::duration_text;
+use skep_objects::{
+    canary::CanaryPolicy,
+    names,
+    node::is_lost,
+    service::drain_delay,
+    sticky::{is_sticky, may_lose_data},
+    warnings,
+};
+use skep_orchestrator::{canary::CanaryUpdate, sticky::is_waiting};
+use skep_proto::{
+    canary::step_message,
+    skep::{JobRun, StickySlot},
+    sticky::pinned_node,
+    swarmkit::{Node, Service, ServiceSpec, Task},
+};
+use skep_resources::job_schedule;
+use skep_store::{By, Tables};
+
+/// What the spec probably does not mean.
+pub fn warnings(tables: &Tables, spec: &ServiceSpec) -> Vec<String> {
+    let mut found = warnings::of_spec(spec);
+    found.extend(may_lose_data(tables, spec).then(|| warnings::MAY_LOSE_DATA.to_owned()));
+    found
+}
+
+/// Notes on a stored service.
+pub fn of_service(tables: &Tables, service: &Service, now: SystemTime) -> Vec<String> {
+    let name = names::service(service);
+    let mut notes = of_spec(tables, service, now);
+    if CanaryUpdate::of(tables, service).is_some() {
+        notes.push(format!("'skep service promote {name}' continues the update, and 'skep service abort {name}' goes back"));
+    }
+    if let Some(last) = skep_resources::revision::list(tables, &service.id).last() {
+        notes.push(format!(
+            "this is revision {}; see 'skep service history {name}'",
+            last.number.saturating_add(1)
+        ));
+    }
+    if let Some(run) = job_schedule::get(tables, &service.id).runs.last() {
+        notes.push(format!("{}; see 'skep service runs {name}'", describe_run(run)));
+    }
+    notes
+}
+
+/// Notes on a service as it would be stored, which replaces `replaced` tasks.
+pub fn of_plan(tables: &Tables, service: &Service, replaced: u64, now: SystemTime) -> Vec<String> {
+    let mut notes = of_spec(tables, service, now);
+    let policy = service.spec.as_ref().and_then(|spec| CanaryPolicy::of(spec).ok()?);
+    if let (Some(policy), Some(_), 1..) = (policy, step_message(service), replaced) {
+        let steps = counted(policy.steps() as usize, "canary step");
+        notes.push(format!(
+            "the update would hold at {steps}; the other tasks are replaced after the promotion"
+        ));
+    }
+    notes
+}
+
+fn of_spec(tables: &Tables, service: &Service, now: SystemTime) -> Vec<String> {
+    let Some(spec) = &service.spec else { return Vec::new() };
+    let mut notes = warnings(tables, spec);
+    if is_sticky(tables, service) {
+        let records = skep_resources::sticky::list(tables, names::service(service));
+        let kept = records.iter().filter(|record| !record.node_id.is_empty());
+        let slots: Vec<String> =
+            kept.map(|record| format!("{} on {}", record.slot, node_name(record))).collect();
+        notes.push(match slots.is_empty() {
+            true => "it is sticky: each slot stays on its first node".to_owned(),
+            false => format!("it is sticky: slot {}", shortened(&slots)),
+        });
+    }
+    if let Ok(Some(delay)) = drain_delay(spec) {
+        notes
+            .push(format!("before a planned stop, a task is leaving for {}", duration_text(delay)));
+    }
+    notes.extend(Policy::of(service).map(|policy| schedule(&policy, now)));
+    notes
+}
+
+fn schedule(Policy { schedule, is_suspended, .. }: &Policy, now: SystemTime) -> String {
+    let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    match schedule.next(now.try_into().unwrap_or(i64::MAX)).filter(|_| !is_suspended) {
+        Some(next) => {
+            format!("it runs on the schedule {schedule}, next at {}", schedule.local_time(next))
+        }
+        None => format!("its schedule {schedule} is suspended"),
+    }
+}
+
+/// An entry of the history of a job, as a sentence.
+pub fn describe_run(run: &JobRun) -> String {
+    use skep_proto::skep::JobRunState::{Missed, Replaced, Running, Skipped};
+    match (run.state(), run.error.as_str()) {
+        (Skipped, _) => "a due time was skipped, because the previous run had not ended".to_owned(),
+        (Missed, _) => "a due time was missed, because its run could not start in time".to_owned(),
+        (Running, _) => format!("run {} has not ended", run.number),
+        (Replaced, _) => format!("run {} was replaced", run.number),
+        (state, "") => format!("run {} {}", run.number, state.word()),
+        (state, error) => format!("run {} {}: {error}", run.number, state.word()),
+    }
+}
+
+fn node_name(record: &StickySlot) -> &str {
+    if record.hostname.is_empty() { &record.node_id } else { &record.hostname }
+}
+
+/// The record of a slot whose task waits for its node.
+pub fn awaited_slot(tables: &Tables, task: &Task) -> Option<StickySlot> {
+    let service = tables.get_text::<Service>(&task.service_id).filter(|_| is_waiting(task))?;
+    let record = skep_resources::sticky::get(tables, names::service(service), task.slot)?;
+    (pinned_node(task)?.as_str() == record.node_id).then_some(record)
+}
+
+/// What the operator can do about a slot that waits for its node.
+pub fn release_hints(tables: &Tables, record: &StickySlot) -> Vec<String> {
+    let release = format!("skep service release {}.{}", record.service_name, record.slot);
+    let mut namesakes = tables.find::<Node>(By::Name(record.hostname.clone()));
+    let successor = namesakes.find(|node| {
+        node.id != record.node_id && !is_lost(node) && !skep_objects::node::is_paired_daemon(node)
+    });
+    let host = node_name(record);
+    let rejoined = successor.map(|node| {
+        format!("if {host} has joined again with its data, run `{release} --to {}`", node.id)
+    });
+    let elsewhere =
+        format!("to start it on another node, without the data on {host}, run `{release}`");
+    rejoined.into_iter().chain([elsewhere]).collect()
+}

@@ -1,0 +1,130 @@
+//! Traefik under constant load, through updates and a drain: with Skep's drain delay, and with stock Docker.
+
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+    time::Duration,
+};
+
+use skep_testkit::command::CommandError;
+use tokio::task::block_in_place;
+
+use super::{
+    machine::{Machine, eventually},
+    shop,
+};
+
+const UPDATES: usize = 10;
+
+/// Traefik polls each second. The rest is for a busy machine.
+const DRAIN_DELAY: &str = "--label-add=skep.drain-delay=4s";
+
+/// Pause between two requests.
+const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
+
+type Docker = fn(&Machine, &[&str]) -> Result<String, CommandError>;
+
+/// Ends the load, also if the test fails.
+struct StopOnDrop<'a>(&'a AtomicBool);
+
+impl Drop for StopOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Returns the number of requests, and the failed ones.
+fn update_and_drain(
+    manager: &Machine,
+    worker: &Machine,
+    docker: Docker,
+    drain: impl Fn(&str),
+) -> (usize, Vec<String>) {
+    worker.join_engine(
+        manager,
+        &docker(manager, &["swarm", "join-token", "--quiet", "worker"]).unwrap(),
+    );
+    shop::deploy(manager, docker);
+    let update = |options: &[&str]| {
+        docker(
+            manager,
+            &[&["service", "update", "--quiet", "--no-resolve-image"], options, &["shop_web"]]
+                .concat(),
+        )
+        .unwrap();
+    };
+    update(&[
+        "--replicas=2",
+        "--update-order=start-first",
+        "--update-parallelism=0",
+        "--update-monitor=100ms",
+        DRAIN_DELAY,
+    ]);
+    shop::wait_for_routes(std::slice::from_ref(manager), 2);
+
+    let is_over = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let load = scope.spawn(|| {
+            let (mut sent, mut failed) = (0, Vec::new());
+            while !is_over.load(Ordering::Relaxed) {
+                sent += 1;
+                failed.extend(shop::request(manager.host().addr()).err());
+                thread::sleep(REQUEST_INTERVAL);
+            }
+            (sent, failed)
+        });
+        let stop = StopOnDrop(&is_over);
+        (0..UPDATES).for_each(|number| update(&[&format!("--env-add=VERSION={number}")]));
+        shop::wait_for_container(worker, "shop_web");
+        drain(worker.host().name());
+        eventually("both tasks on the manager", || {
+            let counts =
+                [manager, worker].map(|machine| shop::containers(machine, "shop_web").len());
+            if counts == [2, 0] { Ok(()) } else { Err(format!("{counts:?}")) }
+        });
+        shop::wait_for_routes(std::slice::from_ref(manager), 2);
+        drop(stop);
+        load.join().unwrap()
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_request_fails_in_ten_updates_and_a_drain() {
+    let Some(machines) = Machine::start(4).await.and_then(shop::install) else { return };
+    let [manager, worker, stock_manager, stock_worker] = &machines[..] else { unreachable!() };
+    manager.start_skepd(&[]);
+    manager.init();
+    stock_manager
+        .engine_docker(&[
+            "swarm",
+            "init",
+            "--advertise-addr",
+            &stock_manager.host().addr().to_string(),
+        ])
+        .unwrap();
+
+    let ((sent, failed), (stock_sent, stock_failed)) = block_in_place(|| {
+        thread::scope(|scope| {
+            let stock = scope.spawn(|| {
+                let drain = |node: &str| {
+                    drop(
+                        stock_manager
+                            .engine_docker(&["node", "update", "--availability=drain", node])
+                            .unwrap(),
+                    )
+                };
+                update_and_drain(stock_manager, stock_worker, Machine::engine_docker, drain)
+            });
+            let drain =
+                |node: &str| drop(manager.skep(&["node", "drain", "--wait=1m", node]).unwrap());
+            (update_and_drain(manager, worker, Machine::docker, drain), stock.join().unwrap())
+        })
+    });
+    eprintln!(
+        "failed requests: Skep {} of {sent}, stock Docker {} of {stock_sent}",
+        failed.len(),
+        stock_failed.len()
+    );
+    assert_eq!(failed, [""; 0]);
+    assert!(sent > 20 * UPDATES, "only {sent} requests");
+}

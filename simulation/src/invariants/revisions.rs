@@ -1,0 +1,37 @@
+//! Each spec that is replaced becomes a revision, and scaling does not. At most ten are kept, with the last that worked.
+
+use skep_proto::{
+    skep::ServiceRevision,
+    swarmkit::{Service, ServiceSpec},
+};
+use skep_resources::revision::list;
+use skep_store::Object as _;
+
+use super::change::{Change, task_spec};
+
+pub fn check(change: &Change) -> Result<(), String> {
+    for (old, new) in change.of::<Service>().filter_map(|(old, new)| old.zip(new)) {
+        let (before, after) = (list(change.old, &new.id), list(change.new, &new.id));
+        let last_worked =
+            |all: &[ServiceRevision]| all.iter().rfind(|one| one.has_worked).map(|one| one.number);
+        let has_old_task = |one: &ServiceRevision| {
+            one.spec.as_ref().and_then(|spec| spec.task.as_deref()) == task_spec(old)
+        };
+        let unscaled = |spec: &Option<ServiceSpec>| {
+            spec.clone().map(|spec| ServiceSpec { mode: None, ..spec })
+        };
+        let wrong = if task_spec(old) != task_spec(new) && !after.iter().any(has_old_task) {
+            "its last spec is no revision"
+        } else if after.last().is_some_and(|last| unscaled(&last.spec) == unscaled(&new.spec)) {
+            "two revisions differ at most in their replicas"
+        } else if after.len() > 9 {
+            "it has more than ten revisions"
+        } else if last_worked(&after) < last_worked(&before) {
+            "its last revision that worked is lost"
+        } else {
+            continue;
+        };
+        return Err(format!("{}: {wrong}", new.name().unwrap_or_default()));
+    }
+    Ok(())
+}

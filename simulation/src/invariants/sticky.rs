@@ -1,0 +1,50 @@
+//! A sticky slot gets no other node until the operator releases it. With stop-first it has one task at a time on that node,
+//! also after the node was lost.
+
+use std::collections::BTreeMap;
+
+use skep_objects::{labels, names, service::starts_first};
+use skep_proto::swarmkit::{Service, Task, TaskState};
+
+use super::change::{Change, describe_task, state};
+use crate::operator::ledger::Ledger;
+
+#[derive(Default)]
+pub struct Sticky {
+    /// By the name of the service and the slot.
+    nodes: BTreeMap<(String, u64), String>,
+}
+
+impl Sticky {
+    pub fn check(&mut self, change: &Change, ledger: &Ledger) -> Result<(), String> {
+        for (old, new) in change.of::<Task>() {
+            let Some(task) = new.filter(|task| !task.node_id.is_empty()) else { continue };
+            let Some(service) = change.new.get_text::<Service>(&task.service_id) else { continue };
+            if !labels::has(service, labels::STICKY) || skep_objects::service::is_global(service) {
+                continue;
+            }
+            let slot = (names::service(service).to_owned(), task.slot);
+            if old.is_none_or(|old| old.node_id.is_empty())
+                && self
+                    .nodes
+                    .insert(slot.clone(), task.node_id.clone())
+                    .is_some_and(|former| former != task.node_id)
+                && !ledger.released.contains(&slot)
+            {
+                return Err(format!("{} has left its data", describe_task(change.new, task)));
+            }
+            let writes = |other: &Task| {
+                (&other.service_id, other.slot, &other.node_id)
+                    == (&task.service_id, task.slot, &task.node_id)
+                    && (TaskState::Starting..=TaskState::Running).contains(&state(other))
+                    && !change.restored.contains(&other.id)
+            };
+            if !service.spec.as_ref().is_some_and(starts_first)
+                && change.new.all::<Task>().filter(|other| writes(other)).count() > 1
+            {
+                return Err(format!("{} is the second writer", describe_task(change.new, task)));
+            }
+        }
+        Ok(())
+    }
+}

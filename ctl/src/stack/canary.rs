@@ -79,7 +79,12 @@ impl Abort {
             abort(&session.connection, Target::Stack(self.stack.clone()), &self.stack).await?;
         report(&mut session, "Aborting", &services)?;
         // Canaries of `docker stack deploy` or of single updates belong to no deployment.
-        let is_deploying = records.first().is_some_and(|newest| !newest.deployment.has_worked);
+        let was_aborted = |name: &str| services.iter().any(|service| service.name() == name);
+        let is_deploying = records.first().is_some_and(|newest| {
+            let mut unconverged =
+                newest.deployment.progress.iter().filter(|service| !service.has_converged);
+            newest.is_active() || unconverged.any(|service| was_aborted(&service.name))
+        });
         let Some(worked) =
             records.iter().find(|record| record.deployment.has_worked).filter(|_| is_deploying)
         else {

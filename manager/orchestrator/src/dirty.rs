@@ -1,8 +1,9 @@
 //! Whether a task has to be replaced to match its service's spec.
 
 use skep_objects::task::{is_wanted, state};
-use skep_proto::swarmkit::{
-    Node, Service, ServiceSpec, Task, TaskSpec, TaskState, task_spec::Runtime,
+use skep_proto::{
+    interned::Interned,
+    swarmkit::{Node, Service, Task, TaskSpec, TaskState, task_spec::Runtime},
 };
 
 use super::nodes::meets_constraints;
@@ -33,9 +34,12 @@ pub(super) fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> b
     **wanted != *own && (!has_its_image(task) || *wanted != with_pull_options_of(own, wanted))
 }
 
-/// Whether the tasks of two specs differ at most in their constraints and registry credentials.
-pub(super) fn has_same_containers(one: &ServiceSpec, other: &ServiceSpec) -> bool {
-    match (&one.task, &other.task) {
+/// Whether two specs differ at most in their constraints and registry credentials.
+pub(super) fn has_same_containers(
+    one: &Option<Interned<TaskSpec>>,
+    other: &Option<Interned<TaskSpec>>,
+) -> bool {
+    match (one, other) {
         (Some(one), Some(other)) => {
             with_pull_options_of(&with_constraints_of(one, other), other) == **other
         }

@@ -33,6 +33,8 @@ pub fn run_result(tables: &Tables, job: &Service) -> Option<RunResult> {
     for (slot, tasks) in tasks_by_slot(tables, job.id.parse().ok()?, job) {
         let (tasks, _) = split_by_run(job, tasks);
         match mark(&tasks) {
+            // The orchestrator is about to stop a task whose predecessor has completed after all.
+            _ if tasks.iter().any(|task| is_alive(task)) => return None,
             CompletionState::Open => continue,
             CompletionState::InProgress => return None,
             CompletionState::GivenUp => result = RunResult::Failed(Arc::clone(tasks.last()?)),

@@ -1,5 +1,6 @@
 //! Stacks on real managers with simulated workers.
 
+mod canaries;
 mod failures;
 mod managers;
 mod released;

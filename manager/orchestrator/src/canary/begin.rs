@@ -31,7 +31,7 @@ pub fn begin(
     let (Some(old_spec), Some(spec)) = (&old.spec, &new.spec) else { return Ok(None) };
     let Ok(Some(policy)) = CanaryPolicy::of(spec) else { return Ok(None) };
     let running = skep_resources::canary::get(tables, old);
-    if running.is_none() && has_same_containers(old_spec, spec) {
+    if running.is_none() && has_same_containers(&old_spec.task, &spec.task) {
         return Ok(None);
     }
     // A spec whose update has failed is not stable either.
@@ -43,14 +43,14 @@ pub fn begin(
     };
     let has_no_tasks =
         running.is_none() && [old, &*new].iter().any(|service| replicas(service) == Some(0));
-    if has_same_containers(stable, spec) || has_no_tasks {
+    if has_same_containers(&stable.task, &spec.task) || has_no_tasks {
         return Ok(None);
     }
     if stable.endpoint.clone().unwrap_or_default() != spec.endpoint.clone().unwrap_or_default() {
         return Err(PortsChange);
     }
 
-    let continued = running.filter(|_| has_same_containers(old_spec, spec));
+    let continued = running.filter(|_| has_same_containers(&old_spec.task, &spec.task));
     // After a failure, the same spec is a new attempt.
     let since_version =
         continued.as_ref().filter(|_| skep_proto::canary::step_message(old).is_some());

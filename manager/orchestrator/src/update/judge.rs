@@ -1,7 +1,10 @@
 //! Judges an update from its tasks, its query and the time: whether its canaries hold or are promoted, and whether it has
 //! failed. It has no store and no clock. Times are kept in memory, so a new leader waits for each of them again.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use skep_input::duration::duration_text;
 use skep_objects::{
@@ -18,7 +21,12 @@ use skep_store::{By, Tables};
 use tokio::time::Instant;
 
 use super::{UpdatePlan, report::failure_of};
-use crate::{canary::CanaryUpdate, dirty::is_dirty, restart::node_of, task::slot_of};
+use crate::{
+    canary::CanaryUpdate,
+    dirty::{has_same_containers, is_dirty},
+    restart::node_of,
+    task::slot_of,
+};
 
 /// Time between two evaluations of a query.
 const QUERY_INTERVAL: Duration = Duration::from_secs(5);
@@ -94,9 +102,7 @@ impl Judge {
             self.healthy.take_if(|_| self.stage.map(|(_, step)| step) != Some(step));
             (self.stage, self.progress) = (stage, None);
         }
-        let tasks = tables.find::<Task>(By::Service(service.id.parse().ok()?)).map(|task| &**task);
-        let new: Vec<&Task> =
-            tasks.filter(|task| !is_dirty(service, task, node_of(task, tables))).collect();
+        let new = new_tasks(tables, service)?;
         let runs = |task: &&&Task| {
             is_alive(task)
                 && state(task) == TaskState::Running as i32
@@ -243,6 +249,19 @@ impl Judge {
         };
         healthy.sample = Some(result.map_or_else(Sample::NoData, sample));
     }
+}
+
+/// The tasks of the service's spec. Most others are told apart once for their version, because comparing specs is slow.
+fn new_tasks<'t>(tables: &'t Tables, service: &Service) -> Option<Vec<&'t Task>> {
+    let (spec, mut is_similar) = (&service.spec.as_ref()?.task, BTreeMap::new());
+    let tasks = tables.find::<Task>(By::Service(service.id.parse().ok()?)).map(|task| &**task);
+    let is_new = |task: &&Task| {
+        let compare = || has_same_containers(&task.spec, spec);
+        task.spec_version
+            .is_none_or(|version| *is_similar.entry(version.index).or_insert_with(compare))
+            && !is_dirty(service, task, node_of(task, tables))
+    };
+    Some(tasks.filter(is_new).collect())
 }
 
 /// A canary that has failed in this step, if more have than the update tolerates. Canaries are monitored while they hold.

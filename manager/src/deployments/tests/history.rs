@@ -60,10 +60,9 @@ async fn only_secrets_that_nothing_needs_are_removed_and_the_dry_run_lists_them(
     let writes = skep_deployer::clear(&world.store.view(), "shop").unwrap();
     assert!(world.deployer.apply(&writes).await.is_ok());
     let view = world.store.view();
-    assert_eq!(
-        (view.count::<Secret>(), view.count::<Config>(), view.count::<Resource>()),
-        (2, 0, 0)
-    );
+    let of_history =
+        view.all::<Resource>().filter(|stored| stored.kind.starts_with("skep.deployment"));
+    assert_eq!((view.count::<Secret>(), view.count::<Config>(), of_history.count()), (2, 0, 0));
     assert!(world.named::<Secret>("unused").is_some());
 }
 

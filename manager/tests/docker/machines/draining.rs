@@ -16,8 +16,11 @@ use super::{
 
 const UPDATES: usize = 10;
 
-/// Traefik polls each second. The rest is for a busy machine.
-const DRAIN_DELAY: &str = "--label-add=skep.drain-delay=4s";
+/// Traefik's default is 15 s. An engine waits 2 s before it stops a container, which would hide a shorter interval.
+const POLL_INTERVAL: &str = "refreshseconds=4";
+
+/// Longer than the poll interval. The rest is for a busy machine.
+const DRAIN_DELAY: &str = "--label-add=skep.drain-delay=5s";
 
 /// Pause between two requests.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
@@ -44,6 +47,8 @@ fn update_and_drain(
         manager,
         &docker(manager, &["swarm", "join-token", "--quiet", "worker"]).unwrap(),
     );
+    let stack = include_str!("shop.yml").replace("refreshseconds=1", POLL_INTERVAL);
+    std::fs::write(manager.host().lib_dir().join("shop.yml"), stack).unwrap();
     shop::deploy(manager, docker);
     let update = |options: &[&str]| {
         docker(
@@ -126,5 +131,5 @@ async fn no_request_fails_in_ten_updates_and_a_drain() {
         stock_failed.len()
     );
     assert_eq!(failed, [""; 0]);
-    assert!(sent > 20 * UPDATES, "only {sent} requests");
+    assert!(sent > 20 * UPDATES && !stock_failed.is_empty(), "the load does not show failures");
 }

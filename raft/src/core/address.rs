@@ -5,6 +5,9 @@
 //! sender's address. Addresses in uncommitted log entries count as well, because after a restart a member may not know
 //! yet that they are committed. Both are used until the member announces another address, or the membership names a
 //! different one than at that time.
+//!
+//! A member that was down while all the others were replaced knows nobody who could name the leader's address. So a
+//! leader's heartbeats to a member that does not respond carry the address too.
 
 use std::collections::BTreeMap;
 
@@ -61,6 +64,17 @@ impl Core {
         }
     }
 
+    /// Remembers the address of a leader that is not in this member's membership yet.
+    pub(super) fn note_leader_address(&mut self, message: &eraftpb::Message) {
+        let from = RaftId(message.from);
+        if message.get_msg_type() == MessageType::MsgHeartbeat
+            && self.locate(from).is_none()
+            && let Some(announced) = decode(from, &message.context)
+        {
+            self.addresses.record(from, "", announced);
+        }
+    }
+
     /// Remembers the addresses in log entries that are not applied yet.
     pub(super) fn note_logged_addresses(&mut self) {
         let log = &self.raw.raft.raft_log;
@@ -78,10 +92,13 @@ impl Core {
     }
 
     /// Adds this member's address to a vote request. Raft uses the same field for a campaign that the leader asked for;
-    /// in that case the others know the address from the leader's membership.
+    /// in that case the others know the address from the leader's membership. Also adds it to a heartbeat for a member
+    /// that does not respond; raft ignores the echo of a context that is not one of its reads.
     pub(super) fn attach_own_address(&self, message: &mut eraftpb::Message) {
+        let is_unanswered_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat
+            && self.peers.reachable_ticks(RaftId(message.to)).is_none();
         if let Some(addr) = &self.config.addr
-            && is_request(message.get_msg_type())
+            && (is_request(message.get_msg_type()) || is_unanswered_heartbeat)
             && message.context.is_empty()
         {
             let own = Member { raft_id: self.own, node_id: String::new(), addr: addr.clone() };

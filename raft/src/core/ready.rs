@@ -40,6 +40,7 @@ impl Core {
             return;
         }
         self.note_candidate_address(&message);
+        self.note_leader_address(&message);
         let from = RaftId(message.from);
         if self.locate(from).is_some() {
             self.peers.mark_reachable(from);

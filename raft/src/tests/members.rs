@@ -223,6 +223,26 @@ fn a_member_that_has_moved_can_still_be_elected_and_elect_others() {
     assert_eq!(group.status(1).members.get(id).unwrap().addr, addr);
 }
 
+/// Nobody whom it knows can tell it where the leader is.
+#[test]
+fn a_member_catches_up_after_all_others_were_replaced_in_its_absence() {
+    let mut group = Group::new(3);
+    group.cut.extend((0..5).flat_map(|other| [(2, other), (other, 2)]));
+    group.tick(15);
+    for place in [3, 4] {
+        group.grow(&|config| config.addr = Some(format!("10.0.0.{place}:2377")));
+        // Messages without its address are lost.
+        group.moved.insert(place, format!("10.0.0.{place}:2377"));
+    }
+    for id in [group.id(1), group.id(0)] {
+        remove(&mut group, 0, id).unwrap();
+    }
+    group.tick_until("a new member leads", |group| group.find_leader().is_some());
+    group.propose(group.leader(), &["after"]);
+    group.heal();
+    group.tick_until("it catches up", |group| group.members[2].recorder.entries() == ["after"]);
+}
+
 /// A restart forgets what was known to be committed, and with it where a member had moved to; the log still says it.
 #[test]
 fn members_find_each_other_by_an_address_that_only_the_log_says() {

@@ -74,7 +74,7 @@ impl Run {
         }
         let see = format!("see 'skep service runs {name}'");
         let run = tokio::select! {
-            run = ended(connection, &service, number) => run?,
+            run = ended(connection, &service, number, self.wait.is_quiet()) => run?,
             () = sleep(self.wait.limit().unwrap_or_default()), if self.wait.limit().is_some() => {
                 let (what, limit) = (format!("run {number} of {name} did not end"), self.wait.limit().unwrap_or_default());
                 return Err(Failure::NotConverged { what, limit, hint: format!("it continues, {see}") });
@@ -103,13 +103,24 @@ impl Run {
 }
 
 /// Waits for the end of a run, also through a change of the leader.
-async fn ended(connection: &Connection, service: &Service, number: u64) -> Result<JobRun, Failure> {
-    let mut answered_at = Instant::now();
+async fn ended(
+    connection: &Connection,
+    service: &Service,
+    number: u64,
+    is_quiet: bool,
+) -> Result<JobRun, Failure> {
+    let (mut answered_at, mut shown) = (Instant::now(), String::new());
     loop {
         sleep(POLL_INTERVAL).await;
         match list(connection, service).await {
             Ok(runs) => match find(runs, service, number)? {
-                run if run.state() == JobRunState::Running => answered_at = Instant::now(),
+                run if run.state() == JobRunState::Running => {
+                    answered_at = Instant::now();
+                    if !is_quiet && !run.error.is_empty() && run.error != shown {
+                        eprintln!("run {number} continues: {}", one_line(&run.error));
+                        shown = run.error;
+                    }
+                }
                 run => return Ok(run),
             },
             Err(status)

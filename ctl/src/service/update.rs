@@ -1,6 +1,5 @@
 //! `skep service update`, `scale` and `rollback`.
 
-use skep_objects::labels;
 use skep_proto::swarmkit::{Service, ServiceSpec, service_spec::Mode};
 
 use super::{
@@ -108,12 +107,6 @@ impl Update {
         let mut edit = async |_: &Service, spec: &mut ServiceSpec| {
             let current = spec.clone();
             self.edit(&connection, spec).await?;
-            let has_schedule = |spec| labels::text(spec, labels::CRON).is_some();
-            if has_schedule(&current) && !has_schedule(spec) && !self.force {
-                return Err(Failure::Invalid(
-        "without its schedule the job would run now; add --force for that, or use --cron-suspend".into(),
-    ));
-            }
             let Some(image) = &image else { return Ok(()) };
             if let Some(warning) = image.apply(&current, spec, self.force)?
                 && !std::mem::replace(&mut has_warned, true)

@@ -1,10 +1,13 @@
 //! Warnings about a spec that was sent.
 
-use skep_objects::{labels, warnings::of_spec};
-use skep_proto::{skep::ListRunsRequest, swarmkit::Service};
+use skep_objects::{labels, sticky, warnings::of_spec};
+use skep_proto::{
+    skep::ListRunsRequest,
+    swarmkit::{Service, ServiceSpec, service_spec::Mode},
+};
 use tonic::Code;
 
-use crate::{connect::Connection, errors::one_line};
+use crate::{connect::Connection, errors::one_line, objects::Stored as _};
 
 /// Prints what the spec of the service probably does not mean, and the labels that the leader ignores.
 pub async fn print(connection: &Connection, service: &Service) {
@@ -13,6 +16,16 @@ pub async fn print(connection: &Connection, service: &Service) {
         .iter()
         .flat_map(of_spec)
         .for_each(|warning| eprintln!("Warning: {}", one_line(&warning)));
+    let is_sticky = |spec: &ServiceSpec| sticky::label(spec) == Ok(Some(true));
+    let had_no_tasks = |spec: &ServiceSpec| matches!(spec.mode, Some(Mode::Replicated(mode)) if mode.replicas == 0);
+    if service.spec.as_ref().is_some_and(is_sticky)
+        && service.previous_spec.as_ref().is_some_and(|old| !is_sticky(old) && had_no_tasks(old))
+    {
+        let name = service.name();
+        eprintln!(
+            "Warning: {name} had no task that shows the node of its data; name it with 'skep service release --to NODE {name}.1'"
+        );
+    }
     let used: Vec<&str> =
         labels::FEATURES.into_iter().filter(|label| labels::has(service, label)).collect();
     if used.is_empty() {

@@ -33,6 +33,8 @@ pub struct Promote {
 }
 
 /// Abort all canaries of a stack, and undo the rest of their deployment
+///
+/// As with 'skep stack rollback', services that the deployment has added are removed, and jobs that it has changed run again.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  skep stack abort shop")]
 pub struct Abort {
@@ -46,7 +48,11 @@ pub struct Abort {
 impl Promote {
     /// Prints a line for each service, and waits until the next step holds or the deployment has ended.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let running = records(&session, &self.stack).await?.into_iter().rfind(Record::is_active);
+        let records = records(&session, &self.stack).await?;
+        let is_incomplete = records
+            .first()
+            .is_some_and(|newest| !newest.is_active() && !newest.deployment.has_worked);
+        let running = records.into_iter().rfind(Record::is_active);
         let services = promote(
             &session.connection,
             Target::Stack(self.stack.clone()),
@@ -55,6 +61,11 @@ impl Promote {
         )
         .await?;
         report(&mut session, "Promoting", &services)?;
+        if is_incomplete {
+            eprintln!(
+                "Warning: the last deployment has failed or was cancelled; deploy again to update the other services"
+            );
+        }
         wait_for(&session, &services, &self.wait, Operation::Update).await?;
         // The deployment may have more services, which have waited for these.
         let mut holds = false;
@@ -88,6 +99,9 @@ impl Abort {
         let Some(worked) =
             records.iter().find(|record| record.deployment.has_worked).filter(|_| is_deploying)
         else {
+            eprintln!(
+                "Warning: these canaries belong to no deployment of 'skep stack deploy', so no other service goes back"
+            );
             return wait_for(&session, &services, &self.wait, Operation::Rollback).await;
         };
         let source = Some(Source::RollbackTo(worked.deployment.number));

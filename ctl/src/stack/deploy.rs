@@ -1,5 +1,6 @@
 //! `skep stack deploy`.
 
+use skep_objects::warnings::of_spec;
 use skep_proto::skep::{
     DependencyCondition, DeploymentRequest, ServiceDependency, StackFile, StackService,
     deployment_request::Source,
@@ -47,6 +48,7 @@ pub struct Deploy {
 impl Deploy {
     /// Deploys the stack, or shows what would change.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let is_strict = self.files.strict;
         let project = self.files.read()?;
         if let Some(profile) = project.unused_profiles().first().filter(|_| self.prune) {
             let text = format!(
@@ -60,6 +62,17 @@ impl Deploy {
             Failure::Usage(text.into())
         })?;
         let mut objects = project.objects(&stack).map_err(invalid)?;
+        let mut warnings = objects
+            .services
+            .iter()
+            .flat_map(|service| of_spec(&service.spec))
+            .filter(|_| is_strict);
+        if let Some(warning) = warnings.next() {
+            return Err(Failure::Invalid(format!(
+                "{} (a warning is an error with --strict)",
+                one_line(&warning)
+            )));
+        }
         if self.with_registry_auth {
             images::add_credentials(&mut objects)?;
         }

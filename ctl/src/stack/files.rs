@@ -29,9 +29,9 @@ pub struct Files {
     /// Include services of this profile
     #[arg(long, help_heading = HEADING, value_name = "NAME")]
     profile: Vec<String>,
-    /// Fail if the file has fields that a swarm ignores
+    /// Fail if the file has fields or labels that a swarm ignores
     #[arg(long, help_heading = HEADING)]
-    strict: bool,
+    pub strict: bool,
 }
 
 impl Files {

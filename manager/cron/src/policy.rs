@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use skep_objects::{
-    cron::{CRONJOB_SCHEDULE, CRONJOB_SKIP_RUNNING, is_cronjob, is_scheduled},
+    cron::{CRONJOB_SCHEDULE, CRONJOB_SKIP_RUNNING, has_cronjob_labels, is_cronjob, is_scheduled},
     labels::{
         self, CRON, CRON_MAX_LATENESS, CRON_OVERLAP, CRON_SUSPEND, CRON_TIME_ZONE, CRON_TIMEOUT,
         InvalidLabel,
     },
     service::is_job_spec,
 };
-use skep_proto::swarmkit::{Service, ServiceSpec};
+use skep_proto::swarmkit::{Service, ServiceSpec, service_spec::Mode};
 
 use crate::schedule::{Schedule, time_zone};
 
@@ -62,6 +62,16 @@ impl Policy {
                 "only jobs have a schedule; use the mode replicated-job or global-job",
             ));
         }
+        if policy.is_some()
+            && matches!(spec.mode, Some(Mode::ReplicatedJob(job)) if job.total_completions.min(job.max_concurrent) == 0)
+        {
+            return Err(InvalidLabel::new(
+                CRON,
+                format!(
+                    "a job with 0 replicas runs nothing; give it 1, and use {CRON_SUSPEND} to pause it"
+                ),
+            ));
+        }
         Ok(policy)
     }
 
@@ -79,7 +89,8 @@ impl Policy {
             CRONJOB_SCHEDULE,
             if skips { Overlap::Skip } else { Overlap::Replace },
         )?;
-        policy.ok_or_else(|| InvalidLabel::new(CRONJOB_SCHEDULE, "it is missing"))
+        let policy = policy.ok_or_else(|| InvalidLabel::new(CRONJOB_SCHEDULE, "it is missing"))?;
+        Ok(Policy { is_suspended: policy.is_suspended || !has_cronjob_labels(spec), ..policy })
     }
 
     fn read(

@@ -46,7 +46,7 @@ pub fn has_cronjob_labels(spec: &ServiceSpec) -> bool {
 /// Whether the spec is one of swarm-cronjob that can be run as a job.
 pub fn is_cronjob(spec: &ServiceSpec) -> bool {
     let restart = || spec.task.as_ref().and_then(|task| task.restart.as_ref());
-    has_cronjob_labels(spec)
+    labels::text(spec, CRONJOB_ENABLE).is_some()
         && restart().is_some_and(|restart| restart.condition() == RestartCondition::None)
 }
 
@@ -54,7 +54,10 @@ pub fn is_cronjob(spec: &ServiceSpec) -> bool {
 pub fn set_cronjob_status(tables: &Tables, service: &mut Service) {
     let Some(spec) = service.spec.as_ref().filter(|spec| !is_job_spec(spec)) else { return };
     let cluster = || cluster::get(tables).map(|cluster| &**cluster);
-    let is_obeyed = is_cronjob(spec) && cluster::is_on(cluster(), SWARM_CRONJOB_LABEL);
+    // One that is turned off stays a job, which is suspended. As a service it would start its tasks.
+    let is_obeyed = is_cronjob(spec)
+        && (has_cronjob_labels(spec) || service.job_status.is_some())
+        && cluster::is_on(cluster(), SWARM_CRONJOB_LABEL);
     service.job_status = is_obeyed.then(|| service.job_status.unwrap_or_default());
 }
 

@@ -38,7 +38,7 @@ const ACTION_BYTES_MAX: usize = PROPOSAL_BYTES_MAX / 2;
 pub(super) enum Action {
     /// Look after a slot.
     Reconcile(SlotId),
-    /// Record the node of a sticky slot.
+    /// Record the node of a sticky slot, or free one that is not sticky any more.
     RecordNode(SlotId),
     /// Bring a slot to this version of its service's spec, if that is still the present one.
     Replace { at: SlotId, version: Option<Version>, start_first: bool },
@@ -126,6 +126,7 @@ pub(super) fn apply(
         Action::RecordNode(at) => {
             if let Some(service) = tx.get::<Service>(&at.service).cloned() {
                 sticky::record(tx, &service, *at)?;
+                sticky::unpin_if_turned_off(tx, &service, *at)?;
             }
             Ok(ActionOutcome::default())
         }

@@ -25,6 +25,7 @@ use super::{
     replicated::{Occupied, scale},
     restart::node_of,
     slot::{holders, replicas, split_by_run},
+    sticky::is_waiting,
     task::{Slot, SlotId, sort_by_age},
     unix_micros::UnixMicros,
     update::setup::UpdateSetup,
@@ -92,10 +93,11 @@ impl ReconcileState {
         // A service of swarm-cronjob becomes a job, or stops being one.
         (known.job, known.job_progress) = (is_job(service), None);
         let mut by_slot = tasks_by_slot(tables, id, service);
-        if is_sticky(tables, service) {
-            self.unrecorded
-                .extend(by_slot.iter().map(|(slot, _)| SlotId { service: id, slot: *slot }));
-        }
+        let is_sticky = is_sticky(tables, service);
+        let sticky = by_slot
+            .iter()
+            .filter(|(_, tasks)| is_sticky || tasks.iter().any(|task| is_waiting(task)));
+        self.unrecorded.extend(sticky.map(|(slot, _)| SlotId { service: id, slot: *slot }));
         let mut staying = Vec::new();
         if is_job(service) {
             for (_, tasks) in &mut by_slot {

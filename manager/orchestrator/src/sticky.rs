@@ -76,6 +76,25 @@ pub(super) fn record(tx: &mut Tx, service: &Service, at: SlotId) -> Result<(), S
     }
 }
 
+/// Lets the waiting tasks of a slot start anywhere, if its label says that the service is not sticky. A missing label may be a
+/// mistake.
+pub(super) fn unpin_if_turned_off(
+    tx: &mut Tx,
+    service: &Service,
+    at: SlotId,
+) -> Result<(), StoreError> {
+    if service.spec.as_ref().is_none_or(|spec| skep_objects::sticky::label(spec) != Ok(Some(false)))
+    {
+        return Ok(());
+    }
+    let waiting: Vec<_> = tasks_at(tx, at)
+        .into_iter()
+        .filter(|task| is_waiting(task))
+        .filter_map(|task| id(task))
+        .collect();
+    waiting.iter().try_for_each(|id| tx.modify::<Task>(id, |task| label::pin(task, None)).map(drop))
+}
+
 /// Whether an earlier task of the slot may still write to the data of this new one: on a node that is down, or of a removed
 /// service with the same name.
 pub(super) fn has_earlier_writer(tables: &Tables, new: &Task) -> bool {
@@ -111,6 +130,12 @@ pub fn release(
     let tasks = service.into_iter().flat_map(|id| tx.find::<Task>(By::Service(id)));
     let tasks: Vec<Arc<Task>> =
         tasks.filter(|task| is_wanted(task) && !has_ended(task)).cloned().collect();
+    // The operator knows the node of a slot that had no task when its service became sticky.
+    if let (Some(_), Some(slot), Some(_), None) =
+        (service, slot, to, slot.and_then(|slot| records::get(tx, name, slot)))
+    {
+        records::set(tx, name, slot, None)?;
+    }
     let released = choose(tx, name, slot, &tasks)?;
     for record in &released {
         match service.is_none() && to.is_none() {

@@ -13,7 +13,7 @@ use skep_proto::{
     ids::{NodeId, TaskId},
     prost_types::Timestamp,
     skep::{PlacementExplanation, PlanResponse, PlannedAction, PlannedTask},
-    sticky::required_node,
+    sticky::pinned_node,
     swarmkit::{Node, Service, Task, TaskState, TaskStatus},
 };
 use skep_scheduler::{
@@ -184,8 +184,8 @@ fn settle(state: &mut SchedulerState, placed: &mut HashMap<TaskId, NodeId>, now:
 }
 
 fn explanation(state: &SchedulerState, task: &Task) -> Option<PlacementExplanation> {
-    let key = GroupKey::of(task, task.id.parse().ok()?);
-    let only = required_node(task).and_then(|node| state.nodes().index_of(&node));
+    let key = GroupKey::of(task, task.id.parse().ok().filter(|_| pinned_node(task).is_none())?);
+    let only = task.node_id.parse().ok().and_then(|node| state.nodes().index_of(&node));
     Some(explain_placement(state, &GroupSpec::of(task, key), only))
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use skep_ca::Clock;
-use skep_objects::{cron::is_scheduled, names, quote::bare};
+use skep_objects::{cron::is_scheduled, names, quote::bare, task::created_at};
 use skep_orchestrator::{
     canary::{self, CanaryUpdate},
     revisions,
@@ -13,16 +13,16 @@ use skep_proto::{
     canary::step_message,
     role_constraint::as_written,
     skep::{
-        AbortCanariesRequest, CanariesResponse, CanarySelector, ListRevisionsRequest,
+        AbortCanariesRequest, CanariesResponse, CanarySelector, JobRunState, ListRevisionsRequest,
         ListRevisionsResponse, ListRunsRequest, ListRunsResponse, PromoteCanariesRequest,
         ReleaseSlotsRequest, ReleaseSlotsResponse, RestoreRevisionRequest, RestoreRevisionResponse,
         StartRunRequest, StartRunResponse, canary_selector::Target, workloads_server::Workloads,
     },
-    swarmkit::{Node, Service},
+    swarmkit::{Node, Service, Task},
 };
 use skep_raft_group::RaftGroup;
 use skep_resources::job_schedule;
-use skep_store::{Store, StoreError, Tables, Tx};
+use skep_store::{By, Store, StoreError, Tables, Tx};
 use tonic::{Request, Response, Status};
 
 use crate::{
@@ -171,12 +171,23 @@ impl Workloads for WorkloadsService {
             if !is_scheduled(wanted::<Service>(&view, &id)?) {
                 return Err(ControlError::Precondition("it is not a scheduled job".to_owned()));
             }
-            Ok(ListRunsResponse {
-                runs: job_schedule::get(&view, &id).runs.into_iter().rev().collect(),
-            })
+            let mut runs = job_schedule::get(&view, &id).runs;
+            for run in runs.iter_mut().filter(|run| run.state() == JobRunState::Running) {
+                run.error = last_error(&view, &id, run.iteration).unwrap_or_default();
+            }
+            runs.reverse();
+            Ok(ListRunsResponse { runs })
         };
         self.queries.run(list).await
     }
+}
+
+/// Why the newest task of a run has failed or waits, if any does.
+fn last_error(tables: &Tables, service_id: &str, iteration: u64) -> Option<String> {
+    let tasks = tables.find::<Task>(By::Service(service_id.parse().ok()?));
+    let of_run = tasks.filter(|task| task.job_iteration.is_some_and(|run| run.index == iteration));
+    let errors = of_run.filter_map(|task| Some((created_at(task), &task.status.as_ref()?.err)));
+    errors.filter(|(_, error)| !error.is_empty()).max().map(|(_, error)| error.clone())
 }
 
 /// The selected services with a canary update; at least one.
@@ -194,9 +205,7 @@ fn selected(
     };
     services.retain(|service| CanaryUpdate::of(tables, service).is_some());
     if services.is_empty() {
-        let why = format!(
-            "{group} {name} has no canaries; 'skep {group} rollback {name}' undoes a promoted update"
-        );
+        let why = format!("{group} {name} has no canaries; see 'skep {group} history {name}'");
         return Err(ControlError::Precondition(why));
     }
     services.sort_by(|one, other| names::service(one).cmp(names::service(other)));

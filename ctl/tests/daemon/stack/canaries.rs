@@ -52,6 +52,7 @@ fn wrong_values_are_refused_with_the_right_form() {
         ("--drain-delay 20", "label skep.drain-delay: write a duration such as"),
         ("--canary 50%,10%", "ascending steps such as 10%,50%"),
         ("--canary 1 --canary-query up", "its limit in skep.canary.max"),
+        ("--mode replicated-job --replicas 0 --cron @daily", "a job with 0 replicas runs nothing"),
         ("--cron @daily", "use the mode replicated-job"),
         ("--mode replicated-job --cron '0 25 * * *'", "such as '0 3 * * *'"),
         ("--mode replicated-job --cron @daily --cron-time-zone Berlin", "such as Europe/Berlin"),

@@ -297,7 +297,13 @@ fn of_canary_step(
     };
     // The other slots keep their tasks.
     counted.slots.retain(|slot| slot.state.is_some());
-    Progress { headline: message.to_owned(), convergence, is_holding, ..counted }
+    Progress {
+        headline: message.to_owned(),
+        convergence,
+        is_holding,
+        has_started: false,
+        ..counted
+    }
 }
 
 /// Combines what was counted with the status of the update.

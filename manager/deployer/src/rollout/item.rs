@@ -171,6 +171,8 @@ impl Item {
         let convergence = std::mem::take(&mut progress.convergence);
         if self.verified != Some(service.spec_version) {
             if !has_task(swarm.tables, service, &self.spec) {
+                // Its tasks are those of another spec, so nothing that depends on it may start.
+                progress.has_started = false;
                 let state = service.update_status.as_ref().map(|status| status.state());
                 return match (convergence, state) {
                     (_, Some(UpdateState::RollbackStarted)) => Convergence::Pending,

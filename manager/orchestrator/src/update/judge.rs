@@ -20,7 +20,10 @@ use skep_proto::{
 use skep_store::{By, Tables};
 use tokio::time::Instant;
 
-use super::{UpdatePlan, report::failure_of};
+use super::{
+    UpdatePlan,
+    report::{NO_PROGRESS, failure_of},
+};
 use crate::{
     canary::CanaryUpdate,
     dirty::{has_same_containers, is_dirty},
@@ -210,7 +213,7 @@ impl Judge {
             error => format!(": {error}"),
         });
         Some(Verdict::Fail(format!(
-            "no progress for {}{}",
+            "{NO_PROGRESS} {}{}",
             duration_text(deadline),
             cause.unwrap_or_default()
         )))

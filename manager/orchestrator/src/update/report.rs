@@ -18,6 +18,9 @@ use crate::{canary, records::record_new_spec};
 /// The message of an update that is under way.
 pub(crate) const IN_PROGRESS: &str = "update in progress";
 
+/// The beginning of the failure of an update that has passed its progress deadline.
+pub(super) const NO_PROGRESS: &str = "no progress for";
+
 /// The state of an update to report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum UpdateOutcome {
@@ -148,8 +151,9 @@ fn complete(service: &mut Service, now: Timestamp) {
         _ => (UpdateState::Completed, "update completed"),
     };
     status.set_state(state);
-    // Nothing else keeps the reason for an abort.
+    // Nothing else keeps these reasons.
+    let keeps_reason = is_aborted || status.message.contains(NO_PROGRESS);
     status.message =
-        if is_aborted { format!("{message}; {}", status.message) } else { message.into() };
+        if keeps_reason { format!("{message}; {}", status.message) } else { message.into() };
     status.completed_at = Some(now);
 }

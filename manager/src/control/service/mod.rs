@@ -1,6 +1,7 @@
 //! Services as stored objects: what was asked for, and how to get back to what was asked for before.
 
 mod defaults;
+mod jobs;
 mod ports;
 mod prospective;
 mod references;
@@ -10,20 +11,15 @@ mod update;
 use std::sync::Arc;
 
 use skep_allocator::with_static_ports;
-use skep_objects::{
-    cron::set_cronjob_status,
-    labels,
-    network::ingress,
-    service::{is_job, spec_needs_ingress},
-};
+use skep_objects::{network::ingress, service::spec_needs_ingress};
 use skep_proto::{
     ids::ServiceId,
     prost_types::Timestamp,
     role_constraint::as_written,
     swarmkit::{
         CreateServiceRequest, CreateServiceResponse, GetServiceRequest, GetServiceResponse,
-        JobStatus, ListServicesRequest, ListServicesResponse, RemoveServiceRequest,
-        RemoveServiceResponse, Service, ServiceSpec, Version,
+        ListServicesRequest, ListServicesResponse, RemoveServiceRequest, RemoveServiceResponse,
+        Service, ServiceSpec, Version,
     },
 };
 use skep_store::{Tables, Tx};
@@ -102,18 +98,23 @@ pub(crate) fn insert(
     spec: &ServiceSpec,
 ) -> Result<Arc<Service>, ControlError> {
     fits(tx, spec, &id)?;
-    Ok(tx.create(with_static_ports(new_service(tx, id, spec, tx.now())))?)
+    Ok(tx.create(with_static_ports(new_service(tx, id, spec, tx.now())?))?)
 }
 
-fn new_service(tables: &Tables, id: String, spec: &ServiceSpec, now: Timestamp) -> Service {
+fn new_service(
+    tables: &Tables,
+    id: String,
+    spec: &ServiceSpec,
+    now: Timestamp,
+) -> Result<Service, ControlError> {
     let mut service = Service {
         id,
         spec: Some(spec.clone()),
         spec_version: Some(Version::default()),
         ..Default::default()
     };
-    set_job_status(tables, &mut service, now);
-    service
+    jobs::set_status(tables, None, &mut service, now)?;
+    Ok(service)
 }
 
 /// Removes a service.
@@ -139,21 +140,4 @@ pub(crate) fn has_what_it_needs(tables: &Tables, spec: &ServiceSpec) -> Result<(
         ));
     }
     Ok(())
-}
-
-/// For a service that is created or updated. That starts a run of a job, unless it has a schedule.
-fn set_job_status(tables: &Tables, service: &mut Service, now: Timestamp) {
-    if !is_job(service) {
-        set_cronjob_status(tables, service);
-    } else if labels::has(service, labels::CRON) {
-        service.job_status.get_or_insert(JobStatus {
-            job_iteration: Some(Version::default()),
-            last_execution: None,
-        });
-    } else {
-        let last = service.job_status.and_then(|status| status.job_iteration);
-        let index = last.map_or(0, |last| last.index.saturating_add(1));
-        service.job_status =
-            Some(JobStatus { job_iteration: Some(Version { index }), last_execution: Some(now) });
-    }
 }

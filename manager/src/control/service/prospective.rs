@@ -39,7 +39,7 @@ pub(crate) fn prospective(
     let mut next = advanced(service, spec)?;
     super::fits(tables, spec, &next.id)?;
     canary::begin(tables, service, &mut next, 0, Timestamp::default())?;
-    super::set_job_status(tables, &mut next, Timestamp::default());
+    super::jobs::set_status(tables, Some(service), &mut next, Timestamp::default())?;
     Ok(next)
 }
 
@@ -49,5 +49,5 @@ fn created(tables: &Tables, spec: &ServiceSpec) -> Result<Service, ControlError>
     if tables.find_one::<Service>(By::Name(name.clone())).is_some() {
         return Err(StoreError::NameConflict { kind: Kind::Service, name }.into());
     }
-    Ok(super::new_service(tables, NO_ID.to_owned(), spec, Timestamp::default()))
+    super::new_service(tables, NO_ID.to_owned(), spec, Timestamp::default())
 }

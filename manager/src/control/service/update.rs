@@ -20,7 +20,7 @@ use skep_proto::{
 
 use skep_store::Tx;
 
-use super::super::{ControlService, at_version, errors::ControlError, validate};
+use super::super::{ControlService, at_version, errors::ControlError, validate, wanted};
 
 /// Replaces a service's spec and keeps the one that it had, or swaps the two. Each update of a job without a schedule
 /// is a new run of it.
@@ -37,6 +37,11 @@ pub(in super::super) async fn update(
                 return replace(tx, old, spec);
             }
             allowed(&old.spec.clone().unwrap_or_default(), spec)?;
+            // A second rollback must not bring the rejected spec to all tasks.
+            if skep_resources::canary::get(tx, &old).is_some() {
+                canary::abort(tx, &old, "a rollback was requested")?;
+                return Ok(wanted::<Service>(tx, &old.id)?.clone());
+            }
             let mut service = old.clone();
             roll_back(&mut service, tx.now())?;
             store(tx, &old, service, None)
@@ -74,7 +79,7 @@ fn store(
     canary: Option<Canary>,
 ) -> Result<Arc<Service>, ControlError> {
     super::fits(tx, &service.spec.clone().unwrap_or_default(), &service.id)?;
-    super::set_job_status(tx, &mut service, tx.now());
+    super::jobs::set_status(tx, Some(old), &mut service, tx.now())?;
     let service = tx.update(with_static_ports(service))?;
     record_new_spec(tx, old, &service, canary.as_ref())?;
     Ok(service)

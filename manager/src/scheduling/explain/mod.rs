@@ -18,7 +18,7 @@ use skep_objects::{
 use skep_orchestrator::{MoveReport, predecessors};
 use skep_proto::{
     skep::{ExplainResponse, PlacementExplanation, TaskExplanation},
-    sticky::required_node,
+    sticky::pinned_node,
     swarmkit::{Node, Task, TaskState},
 };
 use skep_scheduler::{
@@ -123,11 +123,14 @@ impl Explained<'_> {
 
     /// Where the nodes' answers to this task stand, if it looks for a node.
     fn placement(&mut self, task: &Task) -> Option<u32> {
-        let looks = state(task) == TaskState::Pending as i32 && is_wanted(task);
+        // Hints about other nodes would mislead for a task that is pinned.
+        let looks = state(task) == TaskState::Pending as i32
+            && is_wanted(task)
+            && pinned_node(task).is_none();
         let id = task.id.parse().ok().filter(|_| looks)?;
-        let only = match required_node(task) {
-            Some(node) => Some(self.state.nodes().index_of(&node)?),
-            None => None,
+        let only = match task.node_id.parse() {
+            Ok(node) => Some(self.state.nodes().index_of(&node)?),
+            Err(_) => None,
         };
         let key = GroupKey::of(task, id);
         let Explained { tables, now, state, placements, seen, .. } = self;

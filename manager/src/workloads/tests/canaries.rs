@@ -282,3 +282,29 @@ async fn a_failed_query_aborts_the_canaries_of_the_whole_stack() {
     assert_eq!([world.running_images("api"), world.running_images("web")], ["a a", "a a"]);
     assert!(world.message("api").ends_with("the query returned 1, which is above 0.1"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn services_that_depend_on_a_canary_are_not_deployed_before_or_after_its_abort() {
+    for replicas in [1, 3] {
+        let world = World::new().await;
+        let started = skep_proto::skep::DependencyCondition::Started;
+        let stack = |image| {
+            shop([
+                labelled("web", image, replicas, &["skep.canary=1"]),
+                labelled("worker", image, 1, &[]).after("web", started, false),
+            ])
+        };
+        world.succeed(&stack("a")).await;
+        let deployment = world.submit(&stack("b")).await.deployment.unwrap();
+        pass(60).await;
+        abort(&world).await;
+        assert!(
+            world
+                .outcome(deployment)
+                .await
+                .error
+                .contains("not deployed, because they wait for others: worker")
+        );
+        assert_eq!(world.starts("worker"), 1);
+    }
+}

@@ -144,3 +144,30 @@ async fn the_labels_of_swarm_cronjob_are_obeyed_only_on_request() {
     pass(120).await;
     assert_eq!(world.starts("job"), 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_loses_its_schedule_by_mistake_does_not_run() {
+    let world = World::new().await;
+    world.set_cluster_label("skep.swarm-cronjob", "true").await;
+    let job = |label| labelled("job", EXITS, 1, &[label]).job();
+    let cronjob = |enable| {
+        labelled("other", EXITS, 0, &[enable, "swarm.cronjob.schedule=@daily"])
+            .global()
+            .never_restarted()
+    };
+    world.succeed(&shop([job("skep.cron=@daily"), cronjob("swarm.cronjob.enable=true")])).await;
+    world.succeed(&shop([job("skep.cron=@daily"), cronjob("swarm.cronjob.enable=false")])).await;
+    let error = world
+        .deploy(&shop([job("skep.corn=@daily"), cronjob("swarm.cronjob.enable=false")]))
+        .await
+        .error;
+    assert!(error.contains("removes the schedule"), "{error}");
+    assert_eq!((world.starts("job"), world.starts("other")), (0, 0));
+    world
+        .change("job", |spec| {
+            spec.annotations.as_mut().unwrap().labels.clear();
+            spec.task.as_mut().unwrap().force_update += 1;
+        })
+        .await;
+    assert_eq!(world.starts("job"), 1);
+}

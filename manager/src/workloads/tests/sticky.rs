@@ -172,3 +172,15 @@ async fn a_new_task_never_starts_beside_an_earlier_one_on_its_volume() {
     pass(10).await;
     assert_eq!((places(&world), world.running_images("db")), ("1:node1".into(), "db:3".into()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_operator_can_name_the_first_node_and_turn_it_off() {
+    let world = crowded(labelled("db", "db:1", 0, STICKY)).await;
+    assert_eq!(release(&world, Some(1), "node1").await, Ok(1));
+    world.change("db", |spec| scale(spec, 1)).await;
+    assert_eq!(places(&world), "1:node1");
+    world.set_availability("node1", Availability::Drain).await;
+    pass(10).await;
+    world.change("db", |spec| label(spec, "skep.sticky=false")).await;
+    assert_eq!(places(&world), "1:node2");
+}

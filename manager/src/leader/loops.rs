@@ -25,7 +25,7 @@ pub(super) fn all(context: &ManagerContext) -> Vec<Loop> {
         Loop::new("orchestrator", skep_orchestrator::run(store(), allocator.cache(), clock(), rng())),
         Loop::spawned("deployments", deployer.clone().run()),
         Loop::new("rebalance-on-return", skep_orchestrator::rebalance_on_return(store(), clock())),
-        Loop::spawned("update-supervisor", skep_orchestrator::supervise_updates(store(), prometheus::queries())),
+        Loop::spawned("update-supervisor", skep_orchestrator::supervise_updates(store(), prometheus::queries(store()))),
         Loop::new("scheduled-jobs", skep_cron::run(store(), clock())),
         Loop::new("obsolete-records", skep_orchestrator::remove_obsolete_records(store())),
         Loop::new("scheduler", skep_scheduler::run(store(), clock())),

@@ -3,10 +3,12 @@
 use std::{error::Error, sync::Arc, time::Duration};
 
 use http_body_util::{BodyExt as _, Limited};
-use reqwest::{Client, Url, redirect::Policy};
+use reqwest::{Client, RequestBuilder, Url, redirect::Policy};
 use serde_json::Value;
 use skep_objects::quote::bare;
 use skep_orchestrator::MetricQuery;
+use skep_proto::swarmkit::Secret;
+use skep_store::{By, Store};
 
 /// Timeout of a query. The next one follows after the same time.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -14,21 +16,50 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The largest response; a few thousand series.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
-/// Evaluates queries over HTTP.
-pub fn queries() -> MetricQuery {
-    Arc::new(|url, query| Box::pin(async move { evaluate(&url, &query).await }))
+/// The secret with the credentials for Prometheus: `USER:PASSWORD`, or a bearer token.
+const CREDENTIALS_SECRET: &str = "skep-prometheus";
+
+/// Evaluates queries over HTTP, with the credentials in this store.
+pub fn queries(store: Store) -> MetricQuery {
+    Arc::new(move |url, query| {
+        let secret =
+            store.view().find_one::<Secret>(By::Name(CREDENTIALS_SECRET.to_owned())).cloned();
+        Box::pin(async move {
+            let credentials = secret.as_ref().and_then(|secret| secret.spec.as_ref());
+            evaluate(&url, &query, credentials.map(|spec| &*spec.data)).await
+        })
+    })
 }
 
-/// The endpoint for queries of the Prometheus at `base`; `None` if that is not an HTTP URL.
-pub fn query_url(base: &str) -> Option<Url> {
-    let mut url = Url::parse(base).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
-    url.path_segments_mut().ok()?.pop_if_empty().extend(["api", "v1", "query"]);
-    Some(url)
+/// The endpoint for queries of the Prometheus at `base`. The error says what to write instead.
+pub fn query_url(base: &str) -> Result<Url, String> {
+    let expected = || "write a URL such as http://127.0.0.1:9090".to_owned();
+    let url = Url::parse(base).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    let mut url = url.ok_or_else(expected)?;
+    if !url.username().is_empty() || url.password().is_some() {
+        return Err(format!(
+            "everybody who can inspect the swarm can read this URL; put USER:PASSWORD into a secret named {CREDENTIALS_SECRET}"
+        ));
+    }
+    url.path_segments_mut().map_err(|()| expected())?.pop_if_empty().extend(["api", "v1", "query"]);
+    Ok(url)
 }
 
-/// Errors never contain the URL, which may have a password.
-async fn evaluate(base: &str, query: &str) -> Result<Vec<f64>, String> {
-    let mut url = query_url(base).ok_or("the URL of Prometheus is invalid")?;
+fn authenticated(
+    request: RequestBuilder,
+    credentials: Option<&[u8]>,
+) -> Result<RequestBuilder, String> {
+    let Some(credentials) = credentials else { return Ok(request) };
+    let text = skep_input::decode(credentials)
+        .map_err(|error| format!("secret {CREDENTIALS_SECRET}: {error}"))?;
+    Ok(match text.trim().split_once(':') {
+        Some((user, password)) => request.basic_auth(user, Some(password)),
+        None => request.bearer_auth(text.trim()),
+    })
+}
+
+async fn evaluate(base: &str, query: &str, credentials: Option<&[u8]>) -> Result<Vec<f64>, String> {
+    let mut url = query_url(base)?;
     url.query_pairs_mut().append_pair("query", query);
     let mut client = Client::builder().no_proxy().redirect(Policy::none()).timeout(QUERY_TIMEOUT);
     if url.scheme() == "http" {
@@ -38,7 +69,13 @@ async fn evaluate(base: &str, query: &str) -> Result<Vec<f64>, String> {
     let client =
         tokio::task::spawn_blocking(|| client.build()).await.map_err(|error| error.to_string())?;
     let failed = |error: reqwest::Error| unreachable(&error.without_url());
-    let response = client.map_err(failed)?.get(url).send().await.map_err(failed)?;
+    let request = authenticated(client.map_err(failed)?.get(url), credentials)?;
+    let response = request.send().await.map_err(failed)?;
+    if response.status() == http::StatusCode::UNAUTHORIZED {
+        return Err(format!(
+            "Prometheus needs valid credentials; put USER:PASSWORD into a secret named {CREDENTIALS_SECRET}"
+        ));
+    }
     let (head, body) = http::Response::from(response).into_parts();
     let body =
         Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(|error| unreachable(&*error))?;
@@ -103,6 +140,18 @@ mod tests {
             query_url("https://host/metrics/").unwrap().as_str(),
             "https://host/metrics/api/v1/query"
         );
-        assert_eq!(query_url("prometheus:9090"), None);
+        assert!(query_url("prometheus:9090").is_err());
+    }
+
+    #[test]
+    fn credentials_come_from_a_secret_and_not_from_the_url() {
+        let refusal = query_url("https://ops:hunter2@host").unwrap_err();
+        assert!(refusal.contains(CREDENTIALS_SECRET) && !refusal.contains("hunter2"), "{refusal}");
+        let header = |secret: &[u8]| {
+            let request = Client::builder().tls_certs_only([]).build().unwrap().get("http://host");
+            authenticated(request, Some(secret)).unwrap().build().unwrap().headers()["authorization"].clone()
+        };
+        assert_eq!(header(b"\xef\xbb\xbfops:a:b\r\n"), "Basic b3BzOmE6Yg==");
+        assert_eq!(header(b"token\n"), "Bearer token");
     }
 }

@@ -52,10 +52,9 @@ pub fn cluster_spec(spec: &Option<ClusterSpec>) -> Checked<&ClusterSpec> {
     }
     if let Some(url) =
         labels.and_then(|labels| labels.get(PROMETHEUS_URL_LABEL)).filter(|url| !url.is_empty())
+        && let Err(why) = prometheus::query_url(url)
     {
-        ensure(prometheus::query_url(url).is_some(), || {
-            format!("label {PROMETHEUS_URL_LABEL}: write a URL such as http://127.0.0.1:9090")
-        })?;
+        return refuse(format!("label {PROMETHEUS_URL_LABEL}: {why}"));
     }
     if let Some(ca) = &spec.ca_config {
         if let Some(expiry) = non_negative(ca.node_cert_expiry.as_ref(), "node certificate expiry")?

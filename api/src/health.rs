@@ -16,6 +16,8 @@ pub const RAFT: &str = "Raft";
 /// Checked by the leader before it adds a manager as a learner: all members must know learners. Earlier versions and stock
 /// managers do not know this name.
 pub const LEARNERS: &str = "skep.v1.RaftLearners";
+/// Checked before the write of a user who is no administrator: all members must enforce the rights of users.
+pub const USERS: &str = "skep.v1.Users";
 /// The whole manager.
 pub const OVERALL: &str = "";
 /// Checked on the control socket.
@@ -28,9 +30,9 @@ pub struct Health {
 }
 
 impl Health {
-    /// For the remote listener: `"Raft"`, `"skep.v1.RaftLearners"` and `""`, all serving.
+    /// For the remote listener: `"Raft"`, `"skep.v1.RaftLearners"`, `"skep.v1.Users"` and `""`, all serving.
     pub fn remote() -> Self {
-        Self::of([(RAFT, true), (LEARNERS, true), (OVERALL, true)])
+        Self::of([(RAFT, true), (LEARNERS, true), (USERS, true), (OVERALL, true)])
     }
 
     /// For the control socket: `"ControlAPI"`, serving.

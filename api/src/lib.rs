@@ -40,7 +40,9 @@ pub use leader::{Leader, LeaderRoute};
 pub use listener::{ControlSocket, RemoteListener};
 pub use pool::{ChannelPool, Dial, DialError};
 pub use raft_service::{RaftPort, RaftServices};
-pub use raft_transport::{GrpcTransport, ManagerKind, StockPayloads, knows_learners, manager_kind};
+pub use raft_transport::{
+    GrpcTransport, ManagerKind, StockPayloads, has_feature, knows_learners, manager_kind,
+};
 pub use security::RaftDial;
 pub use subject::certificate_subject;
 

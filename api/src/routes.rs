@@ -42,6 +42,10 @@ const TABLE: &[(&str, Exposure, Exposure)] = &[
     ("docker.swarmkit.v1.LogBroker", Leader, Leader),
     ("docker.swarmkit.v1.ResourceAllocator", Leader, Leader),
     ("docker.swarmkit.v1.Dispatcher", Leader, Leader),
+    ("skep.v1.Audit", Here, Here),
+    ("skep.v1.Authentication", Absent, Here),
+    ("skep.v1.Authentication/SignIn", Here, Leader),
+    ("skep.v1.Authentication/SignOut", Here, Leader),
     ("skep.v1.Daemon", Absent, Here),
     ("skep.v1.Deployments", Here, Leader),
     // Any manager validates a stack, also while a stock or older one leads.
@@ -64,6 +68,7 @@ const TABLE: &[(&str, Exposure, Exposure)] = &[
     ("skep.v1.Scheduling", Here, Leader),
     ("skep.v1.Sessions", Leader, Leader),
     ("skep.v1.Summaries", Absent, Here),
+    ("skep.v1.Users", Here, Leader),
 ];
 
 /// Methods that can be repeated safely, because they only read, or report a fact. Only these are retried if the first
@@ -87,6 +92,9 @@ const REPEATABLE: &[&str] = &[
     "/skep.v1.Scheduling/Explain",
     "/skep.v1.Scheduling/Plan",
     "/skep.v1.Sessions/Heartbeats",
+    "/skep.v1.Users/GetPolicy",
+    "/skep.v1.Users/ListProviders",
+    "/skep.v1.Users/ListUsers",
     "/skep.v1.Workloads/ListRevisions",
     "/skep.v1.Workloads/ListRuns",
 ];

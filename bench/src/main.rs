@@ -19,6 +19,7 @@ mod scale;
 mod stacks;
 mod statistics;
 mod target;
+mod users;
 mod writes;
 
 use std::process::ExitCode;

@@ -8,6 +8,8 @@ use std::{
 use anyhow::Context as _;
 use bytes::Bytes;
 use clap::ValueEnum;
+use skep_ca::users::UserToken;
+use skep_client::channel::{self, OnBehalfOf};
 use skep_proto::{
     skep::{GetRaftStatusRequest, raft_admin_client::RaftAdminClient},
     swarmkit::{
@@ -19,10 +21,14 @@ use skep_proto::{
 };
 use tonic::{Code, Request, Status, transport::Channel};
 
+use crate::users::STACK;
+
 /// Timeout of a call under load. A stock manager without a leader may need more than 20 s.
 const CALL_LIMIT: Duration = Duration::from_secs(60);
 /// Timeout of the call that detects whether a socket speaks TLS.
 const HELLO_LIMIT: Duration = Duration::from_secs(10);
+
+const STACK_LABEL: &str = "com.docker.stack.namespace";
 
 /// Type of the created objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, serde::Serialize)]
@@ -37,6 +43,8 @@ pub enum Kind {
 /// Connections to one control socket, used in turn.
 pub struct Manager {
     channels: Vec<Channel>,
+    /// Set if writers create their objects in a stack.
+    stack_user: Option<OnBehalfOf>,
 }
 
 impl Manager {
@@ -52,7 +60,12 @@ impl Manager {
                 skep_ca::connect::unix_tls
             }
         };
-        Ok(Manager { channels: (0..connections).map(|_| open(socket)).collect() })
+        Ok(Manager { channels: (0..connections).map(|_| open(socket)).collect(), stack_user: None })
+    }
+
+    /// Makes its writers create their objects in a stack, as the user of this token or as root.
+    pub fn write_in_stack(&mut self, token: Option<UserToken>) {
+        self.stack_user = Some(OnBehalfOf { token, browser: None });
     }
 
     /// The client for the Control service.
@@ -78,9 +91,16 @@ impl Manager {
 
     /// The client for a writer, by its number.
     pub fn client(&self, writer: usize) -> Client {
-        let channel = self.channels[writer % self.channels.len()].clone();
+        let mut channel =
+            channel::Channel::from(self.channels[writer % self.channels.len()].clone());
+        if let Some(user) = &self.stack_user {
+            channel = channel.on_behalf_of(user);
+        }
         // Thousands of objects are listed at the end.
-        Client(ControlClient::new(channel).max_decoding_message_size(usize::MAX))
+        Client {
+            control: ControlClient::new(channel).max_decoding_message_size(usize::MAX),
+            in_stack: self.stack_user.is_some(),
+        }
     }
 }
 
@@ -95,7 +115,10 @@ pub async fn open_all(sockets: &[PathBuf], connections: usize) -> anyhow::Result
 
 /// One writer's client.
 #[derive(Clone)]
-pub struct Client(ControlClient<Channel>);
+pub struct Client {
+    control: ControlClient<channel::Channel>,
+    in_stack: bool,
+}
 
 impl Client {
     /// Creates an object and returns its ID.
@@ -105,16 +128,25 @@ impl Client {
         name: String,
         data: Bytes,
     ) -> Result<String, Status> {
-        let annotations = Some(Annotations { name, ..Annotations::default() });
+        let annotations = Some(match self.in_stack {
+            true => Annotations {
+                name: format!("{STACK}_{name}"),
+                labels: [(STACK_LABEL.to_owned(), STACK.to_owned())].into(),
+                indices: Vec::new(),
+            },
+            false => Annotations { name, ..Annotations::default() },
+        });
         let id = match kind {
             Kind::Config => {
                 let spec = Some(ConfigSpec { annotations, data, ..ConfigSpec::default() });
-                let reply = self.0.create_config(within(CreateConfigRequest { spec })).await?;
+                let reply =
+                    self.control.create_config(within(CreateConfigRequest { spec })).await?;
                 reply.into_inner().config.map(|c| c.id)
             }
             Kind::Secret => {
                 let spec = Some(SecretSpec { annotations, data, ..SecretSpec::default() });
-                let reply = self.0.create_secret(within(CreateSecretRequest { spec })).await?;
+                let reply =
+                    self.control.create_secret(within(CreateSecretRequest { spec })).await?;
                 reply.into_inner().secret.map(|s| s.id)
             }
         };
@@ -126,11 +158,11 @@ impl Client {
         match kind {
             Kind::Config => {
                 let request = within(RemoveConfigRequest { config_id: id });
-                self.0.remove_config(request).await.map(drop)
+                self.control.remove_config(request).await.map(drop)
             }
             Kind::Secret => {
                 let request = within(RemoveSecretRequest { secret_id: id });
-                self.0.remove_secret(request).await.map(drop)
+                self.control.remove_secret(request).await.map(drop)
             }
         }
     }
@@ -149,7 +181,8 @@ impl Client {
                     name_prefixes,
                     ..list_configs_request::Filters::default()
                 });
-                let reply = self.0.list_configs(within(ListConfigsRequest { filters })).await?;
+                let reply =
+                    self.control.list_configs(within(ListConfigsRequest { filters })).await?;
                 let configs = reply.into_inner().configs.into_iter();
                 Ok(configs.map(|c| (c.id, name(c.spec.and_then(|s| s.annotations)))).collect())
             }
@@ -158,7 +191,8 @@ impl Client {
                     name_prefixes,
                     ..list_secrets_request::Filters::default()
                 });
-                let reply = self.0.list_secrets(within(ListSecretsRequest { filters })).await?;
+                let reply =
+                    self.control.list_secrets(within(ListSecretsRequest { filters })).await?;
                 let secrets = reply.into_inner().secrets.into_iter();
                 Ok(secrets.map(|s| (s.id, name(s.spec.and_then(|s| s.annotations)))).collect())
             }

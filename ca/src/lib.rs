@@ -6,7 +6,8 @@
 //! raft, and does not decide who may call what.
 //!
 //! Entry points: [`RootCa`] signs, [`SecurityConfig`] holds a running node's identity and trust, [`KeyFile`] is the key
-//! on disk, [`enroll`] and [`renewal`] obtain certificates, and [`rotation`] plans a change of the root.
+//! on disk, [`enroll`] and [`renewal`] obtain certificates, and [`rotation`] plans a change of the root. [`users`] has
+//! the separate CA and the tokens of people and programs.
 //!
 //! Modules without I/O, clock or random source: [`token`], [`unlock`], [`identity`], [`pem`], [`rotation`],
 //! [`renewal::schedule`]. Certificates are encoded with a DER writer rather than a certificate builder, because the
@@ -40,6 +41,7 @@ pub mod tcp_timeout;
 pub mod tls;
 pub mod token;
 pub mod unlock;
+pub mod users;
 
 pub use clock::Clock;
 pub use distrust::Distrust;

@@ -7,6 +7,7 @@ use clap::{CommandFactory as _, FromArgMatches as _};
 use crate::{
     commands::Arguments,
     errors::{EXIT_ERROR, Failure},
+    target::Choice,
     unused_options,
 };
 
@@ -15,7 +16,9 @@ pub fn parse(words: impl Iterator<Item = OsString>) -> Result<Arguments, clap::E
     let command = skep_input::without_empty_variables(Arguments::command());
     let matches = command.try_get_matches_from(words)?;
     unused_options::warnings(&matches).iter().for_each(|text| eprintln!("Warning: {text}"));
-    Arguments::from_arg_matches(&matches)
+    let mut arguments = Arguments::from_arg_matches(&matches)?;
+    arguments.choice = Choice::of(&matches);
+    Ok(arguments)
 }
 
 /// Runs a command and all tasks that it spawns on this thread, prints its error, and returns the exit code.

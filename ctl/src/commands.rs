@@ -6,12 +6,13 @@ use clap::{CommandFactory as _, Parser, Subcommand, builder::StyledStr};
 use skep_proto::skep::GetStatusRequest;
 
 use crate::{
-    backup, completion, config, connect::Connection, dashboard, docker_context, doctor,
-    errors::Failure, events, info, network, node, output::Output, raft, secret, service,
-    session::Session, stack, status, support_bundle, swarm, takeover, task, version,
+    audit, backup, completion, config, connect::Connection, dashboard, docker_context, doctor,
+    errors::Failure, events, info, network, node, output::Output, raft, remote, secret, service,
+    session::Session, stack, status, support_bundle, swarm, takeover, target::Choice, task, user,
+    version,
 };
 
-/// Manage a swarm through the control socket of a node
+/// Manage a swarm through the control socket of a node, or from another machine
 ///
 /// Exit codes: 0 success; 1 failure; 2 usage error; 3 the request was accepted, but did not take effect in time; 4 skep doctor
 /// found problems; 10 a dry run of a stack found changes.
@@ -28,6 +29,27 @@ pub struct Arguments {
         default_value = "/run/skep/control.sock"
     )]
     socket: PathBuf,
+    /// Remote managers, with commas, in place of the socket; needs SKEP_TOKEN
+    #[arg(
+        long,
+        global = true,
+        help_heading = "Global options",
+        env = "SKEP_HOST",
+        value_name = "HOST[:PORT]"
+    )]
+    address: Option<String>,
+    /// Context of 'skep login' in place of the current one
+    #[arg(
+        long,
+        global = true,
+        help_heading = "Global options",
+        env = "SKEP_CONTEXT",
+        value_name = "NAME"
+    )]
+    context: Option<String>,
+    /// Which of the options above counts.
+    #[arg(skip)]
+    pub choice: Choice,
     /// Timeout for a request, such as 30s or 2m
     #[arg(
         long,
@@ -91,6 +113,16 @@ enum Command {
     /// Point the docker command of this machine at Skep, or back
     #[command(subcommand)]
     DockerContext(docker_context::Command),
+    /// Manage users, their roles and their credentials
+    #[command(subcommand)]
+    User(user::Command),
+    /// Choose among the swarms that you have logged in to
+    #[command(subcommand)]
+    Context(remote::commands::Command),
+    Login(remote::login::Login),
+    Logout(remote::commands::Logout),
+    Whoami(remote::commands::Whoami),
+    Audit(audit::Audit),
     Dashboard(dashboard::Dashboard),
     Events(events::Events),
     Status(status::StatusCommand),
@@ -120,47 +152,36 @@ impl Command {
 
 /// Runs the command that `arguments` say.
 pub async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let Arguments { socket, timeout, command, .. } = arguments;
-    if let Command::Completion(completion) = command {
-        return completion.run(Arguments::command());
+    let Arguments { choice, timeout, command, .. } = arguments;
+    let target = || choice.target();
+    match command {
+        Command::Completion(completion) => completion.run(Arguments::command()),
+        Command::Complete(complete) => {
+            complete.run(skep_input::without_empty_variables(Arguments::command())).await
+        }
+        Command::Stack(stack::Command::Config(config)) => config.run(),
+        Command::Backup(backup::Command::Inspect(inspect)) => inspect.run(),
+        Command::Backup(backup::Command::Verify(verify)) => verify.run(),
+        Command::Context(command) => remote::commands::run(command),
+        Command::Login(login) => login.run(timeout).await,
+        Command::Logout(logout) => logout.run(&target()?, timeout).await,
+        Command::Status(status) => status.run(&target()?, timeout).await,
+        Command::Doctor(doctor) => doctor.run(&target()?, timeout).await,
+        Command::SupportBundle(bundle) => bundle.run(&target()?, timeout).await,
+        Command::Dashboard(dashboard) => dashboard.run(&target()?, timeout).await,
+        Command::Info(info) => info.run(&target()?, timeout).await,
+        Command::Version(version) => version.run(&target()?, timeout).await,
+        Command::DockerContext(command) => docker_context::run(command, target()?.socket()?),
+        Command::Takeover(command) => takeover::run(command, target()?.socket()?, timeout).await,
+        command => {
+            let target = target()?;
+            // Any manager of a remote swarm could be the one that answers.
+            if command.is_about_state() {
+                target.socket()?;
+            }
+            run_connected(command, target.open(timeout).await?).await
+        }
     }
-    if let Command::Complete(complete) = command {
-        return complete.run(skep_input::without_empty_variables(Arguments::command())).await;
-    }
-    if let Command::Status(status) = command {
-        return status.run(&socket, timeout).await;
-    }
-    if let Command::Doctor(doctor) = command {
-        return doctor.run(&socket, timeout).await;
-    }
-    if let Command::SupportBundle(bundle) = command {
-        return bundle.run(&socket, timeout).await;
-    }
-    if let Command::Dashboard(dashboard) = command {
-        return dashboard.run(&socket, timeout).await;
-    }
-    if let Command::DockerContext(command) = command {
-        return docker_context::run(command, &socket);
-    }
-    if let Command::Info(info) = command {
-        return info.run(&socket, timeout).await;
-    }
-    if let Command::Version(version) = command {
-        return version.run(&socket, timeout).await;
-    }
-    if let Command::Stack(stack::Command::Config(config)) = command {
-        return config.run();
-    }
-    if let Command::Backup(backup::Command::Inspect(inspect)) = command {
-        return inspect.run();
-    }
-    if let Command::Backup(backup::Command::Verify(verify)) = command {
-        return verify.run();
-    }
-    if let Command::Takeover(command) = command {
-        return takeover::run(command, &socket, timeout).await;
-    }
-    run_connected(command, Connection::open(&socket, timeout).await?).await
 }
 
 /// Runs the command on a connection that is open already. It must be one that needs nothing else.
@@ -204,8 +225,14 @@ async fn execute(command: Command, session: Session) -> Result<(), Failure> {
         Command::Backup(command) => backup::run(command, session).await,
         Command::Raft(command) => raft::run(command, session).await,
         Command::Events(events) => events.run(session).await,
+        Command::User(command) => user::run(command, session).await,
+        Command::Whoami(whoami) => whoami.run(session).await,
+        Command::Audit(audit) => audit.run(session).await,
         // These need no connection, or open it themselves.
         Command::Status(_)
+        | Command::Context(_)
+        | Command::Login(_)
+        | Command::Logout(_)
         | Command::Doctor(_)
         | Command::SupportBundle(_)
         | Command::Dashboard(_)

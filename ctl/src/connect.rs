@@ -1,25 +1,25 @@
-//! The connection to the daemon: plaintext HTTP/2 over its unix socket, with a client for each service.
-//!
-//! Access is controlled by the file mode of the socket, without authentication.
+//! The connection to the daemon: a client for each service, and plaintext HTTP/2 over its unix socket.
 
 use std::{io, path::Path, time::Duration};
 
 use hyper_util::rt::TokioIo;
+use skep_client::channel::{Channel, OnBehalfOf};
 use skep_proto::{
     skep::{
-        GetStatusRequest, GetStatusResponse, backups_client::BackupsClient,
+        GetStatusRequest, GetStatusResponse, audit_client::AuditClient,
+        authentication_client::AuthenticationClient, backups_client::BackupsClient,
         daemon_client::DaemonClient, deployments_client::DeploymentsClient,
         diagnosis_client::DiagnosisClient, moves_client::MovesClient,
         networks_client::NetworksClient, raft_admin_client::RaftAdminClient,
         restore_client::RestoreClient, scheduling_client::SchedulingClient,
-        workloads_client::WorkloadsClient,
+        users_client::UsersClient, workloads_client::WorkloadsClient,
     },
     swarmkit::{control_client::ControlClient, watch_client::WatchClient},
 };
 use tokio::net::UnixStream;
 use tonic::{
     Request,
-    transport::{Channel, Endpoint},
+    transport::{self, Endpoint},
 };
 
 use crate::errors::Failure;
@@ -44,7 +44,15 @@ async fn dial(socket: &Path, limit: Duration) -> io::Result<UnixStream> {
     })
 }
 
-/// A daemon's control socket, opened.
+/// The settings of every connection.
+pub fn endpoint() -> Endpoint {
+    // The name stands in `:authority` only; no peer looks at it.
+    Endpoint::from_static("http://skep")
+        .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
+        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
+}
+
+/// An open connection to a daemon.
 #[derive(Clone)]
 pub struct Connection {
     channel: Channel,
@@ -52,6 +60,17 @@ pub struct Connection {
 }
 
 impl Connection {
+    /// Every call gets `timeout` as its deadline, unless the call says otherwise.
+    pub fn new(channel: transport::Channel, timeout: Duration) -> Connection {
+        Connection { channel: channel.into(), timeout }
+    }
+
+    /// The same connection for a user.
+    #[must_use]
+    pub fn on_behalf_of(&self, user: &OnBehalfOf) -> Connection {
+        Connection { channel: self.channel.on_behalf_of(user), timeout: self.timeout }
+    }
+
     /// Opens `socket`. Every call then gets `timeout` as its deadline, unless the call says otherwise.
     pub async fn open(socket: &Path, timeout: Duration) -> Result<Connection, Failure> {
         Connection::open_as("skep", socket, timeout).await
@@ -78,16 +97,13 @@ impl Connection {
                 }
             }
         });
-        // The name stands in `:authority` only; no peer looks at it.
-        let channel = Endpoint::from_static("http://skep")
+        let channel = endpoint()
             .user_agent(user_agent)
             .map_err(|error| unreachable(io::Error::other(error)))?
-            .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
-            .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .connect_with_connector(connector)
             .await
             .map_err(|error| unreachable(io::Error::other(error)))?;
-        Ok(Connection { channel, timeout })
+        Ok(Connection::new(channel, timeout))
     }
 
     /// Opens SwarmKit's control socket of a stock manager, which speaks TLS. Calls of Skep's own services fail there with
@@ -96,7 +112,7 @@ impl Connection {
         // The channel connects when it is first used, and would hide why that failed.
         let tried = dial(socket, OPEN_MAX.min(timeout)).await;
         tried.map_err(|source| Failure::NoStockManager { socket: socket.to_owned(), source })?;
-        Ok(Connection { channel: skep_ca::connect::unix_tls(socket), timeout })
+        Ok(Connection::new(skep_ca::connect::unix_tls(socket), timeout))
     }
 
     /// The deadline of a usual call.
@@ -140,6 +156,21 @@ impl Connection {
     /// What is wrong with the daemon and its swarm.
     pub fn diagnosis(&self) -> DiagnosisClient<Channel> {
         DiagnosisClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
+    }
+
+    /// Users and what they may do.
+    pub fn users(&self) -> UsersClient<Channel> {
+        UsersClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
+    }
+
+    /// Signing in.
+    pub fn authentication(&self) -> AuthenticationClient<Channel> {
+        AuthenticationClient::new(self.channel.clone())
+    }
+
+    /// The audit log.
+    pub fn audit(&self) -> AuditClient<Channel> {
+        AuditClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
     /// Backups of the swarm.

@@ -2,13 +2,12 @@
 
 use std::{
     net::{IpAddr, SocketAddr},
-    path::{Path, PathBuf},
-    process::{Command, Stdio},
+    path::PathBuf,
     time::Duration,
 };
 
 use skep_client::entrance::DASHBOARD_USER_AGENT;
-use skep_dashboard::{Access, Hosts, Options, Password, Printed, Skep};
+use skep_dashboard::{Access, Hosts, Options, Password, Printed, PublicUrl, Skep};
 use skep_listener::{
     serve_with,
     tls::{self, TlsListener},
@@ -17,21 +16,23 @@ use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    command_line, commands,
+    browser, command_line, commands,
     connect::Connection,
-    console::{self, Stream},
+    console,
     errors::{EXIT_USAGE, Failure},
     input,
     output::Output,
+    target::Target,
 };
 
 /// Show the swarm in the browser, live
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep dashboard --read-only
+  skep dashboard --users-only --url https://swarm.example.org
   skep dashboard --listen 0.0.0.0:8377 --tls-cert c.pem --tls-key k.pem --password-file p")]
 pub struct Dashboard {
-    /// Listen address; other addresses than loopback need TLS and a password
+    /// Listen address; other addresses than loopback need TLS or --url, and a password or --users-only
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:8377")]
     listen: SocketAddr,
     /// Offer no actions
@@ -49,16 +50,25 @@ pub struct Dashboard {
     /// File with the password, at least 12 characters; without it, a link that is printed gives access
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
+    /// Let only users of the swarm sign in, with a token or a provider
+    #[arg(long, conflicts_with = "password_file")]
+    users_only: bool,
+    /// Address by which browsers reach a reverse proxy in front of the dashboard
+    #[arg(long, value_name = "URL")]
+    url: Option<PublicUrl>,
 }
 
 impl Dashboard {
     /// Serves until the process is ended.
-    pub async fn run(self, socket: &Path, timeout: Duration) -> Result<(), Failure> {
-        let is_safe = self.tls_cert.is_some() && self.password_file.is_some();
+    pub async fn run(self, target: &Target, timeout: Duration) -> Result<(), Failure> {
+        let has_links = self.password_file.is_none() && !self.users_only;
+        let is_safe = (self.tls_cert.is_some()
+            || self.url.as_ref().is_some_and(PublicUrl::is_https))
+            && !has_links;
         if !self.listen.ip().is_loopback() && !is_safe {
             return Err(Failure::Usage(format!(
                 "--listen {}: anyone who can reach it controls the swarm; add --tls-cert, --tls-key and --password-file, or use a \
-                 loopback address",
+                 loopback address. --users-only can replace the password, and behind a proxy --url https://… the certificate",
                 self.listen
             )));
         }
@@ -72,8 +82,10 @@ impl Dashboard {
             }
             _ => (None, Hosts::Loopback),
         };
+        let hosts = self.url.clone().map_or(hosts, Hosts::Proxy);
         let (links, printed) = watch::channel(String::new());
         let access = match &self.password_file {
+            None if self.users_only => Access::Users,
             None => Access::Links(links),
             Some(path) => {
                 let text = input::text(path)?;
@@ -82,21 +94,24 @@ impl Dashboard {
                 Access::Password(password.map_err(refused)?)
             }
         };
-        let connection = Connection::open_as(DASHBOARD_USER_AGENT, socket, timeout).await?;
+        let connection = target.open_as(DASHBOARD_USER_AGENT, timeout).await?;
         let listener = TcpListener::bind(self.listen).await.map_err(|error| {
             let text =
                 format!("cannot listen on {}: {error}; choose another --listen", self.listen);
             Failure::Invalid(text)
         })?;
         let address = listener.local_addr()?;
-        let url = format!("{}://{}", hosts.scheme(), shown(address));
+        let url = hosts.origin(&shown(address).to_string());
+        let behind_proxy =
+            if self.url.is_some() { format!(" (listening on {address})") } else { String::new() };
         let channel = connection.channel();
-        let skep = Skep::with_runner(move |words| Ok(run_command(&connection, words)));
+        let skep = Skep::with_user_runner(move |words, user| {
+            Ok(run_command(&connection.on_behalf_of(&user), words))
+        });
         let options = Options { access, hosts, read_only: self.read_only, skep };
         let dashboard = skep_dashboard::Dashboard::start(channel, options);
 
-        let has_password = self.password_file.is_some();
-        tokio::spawn(print_links(url, printed, has_password, !self.no_browser));
+        tokio::spawn(print_links(url, behind_proxy, printed, has_links, !self.no_browser));
         let answer = move |request| dashboard.clone().answer(request);
         // It has nothing to save, so it runs until a signal ends it.
         let forever = CancellationToken::new();
@@ -111,14 +126,15 @@ impl Dashboard {
 /// Prints the address, and with links each one that is still unused.
 async fn print_links(
     url: String,
+    behind_proxy: String,
     mut links: watch::Receiver<String>,
-    has_password: bool,
+    has_links: bool,
     opens_browser: bool,
 ) {
     let mut output = Output::stdout();
-    if has_password {
+    if !has_links {
         // Standard output may be closed.
-        let _ = output.line(format!("Dashboard: {url}"));
+        let _ = output.line(format!("Dashboard: {url}{behind_proxy}"));
         return;
     }
     let mut is_first = true;
@@ -127,27 +143,13 @@ async fn print_links(
         let what = if is_first { "Dashboard" } else { "For another browser" };
         let _ = output.line(format!("{what}: {link}"));
         if is_first && opens_browser {
-            open_browser(&link);
+            browser::open(&link);
         }
         is_first = false;
         if links.changed().await.is_err() {
             return;
         }
     }
-}
-
-/// Opens the link in a browser, if this is a terminal on a desktop.
-fn open_browser(link: &str) {
-    let has_desktop = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|v| std::env::var_os(v).is_some());
-    let program = match () {
-        () if !Stream::Out.is_terminal() => return,
-        () if cfg!(target_os = "macos") => "open",
-        () if has_desktop => "xdg-open",
-        () => return,
-    };
-    let mut command = Command::new(program);
-    command.arg(link).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    let _ = command.spawn();
 }
 
 /// An address that works in a browser on this machine.

@@ -27,6 +27,9 @@ pub enum Failure {
     /// Nobody answers at the socket.
     #[error("cannot reach a daemon at {}: {}", socket.display(), because(source))]
     Unreachable { socket: PathBuf, source: io::Error },
+    /// No manager of a remote swarm answers.
+    #[error("cannot reach a manager: {0}")]
+    NoManager(String),
     /// No stock manager answers at its control socket.
     #[error(
         "cannot reach a manager at {}: {}; run this as root on a manager, or set --swarm-socket",
@@ -171,7 +174,11 @@ impl Failure {
         let Failure::Call { status, .. } = self else { return false };
         !matches!(
             status.code(),
-            Code::InvalidArgument | Code::NotFound | Code::AlreadyExists | Code::PermissionDenied
+            Code::InvalidArgument
+                | Code::NotFound
+                | Code::AlreadyExists
+                | Code::PermissionDenied
+                | Code::Unauthenticated
         )
     }
 

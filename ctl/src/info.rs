@@ -1,6 +1,6 @@
 //! `skep info`: this daemon and its swarm on one page.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
 use skep_proto::{
     skep::DaemonState,
@@ -8,11 +8,11 @@ use skep_proto::{
 };
 
 use crate::{
-    connect::Connection,
     errors::Failure,
     objects::{Selection, Stored as _},
     output::{Format, InspectOptions, Output},
     status,
+    target::Target,
 };
 
 /// Show the state of the daemon and the size of its swarm
@@ -24,11 +24,11 @@ pub struct Info {
 
 impl Info {
     /// Prints the state of the daemon, and on a manager the numbers of nodes and services.
-    pub async fn run(self, socket: &Path, timeout: Duration) -> Result<(), Failure> {
+    pub async fn run(self, target: &Target, timeout: Duration) -> Result<(), Failure> {
         let mut output = Output::stdout();
-        let daemon = status::ask(socket, timeout).await?;
+        let daemon = status::ask(target, timeout).await?;
         let is_manager = daemon.state() == DaemonState::Active && daemon.role == "swarm-manager";
-        let counts = if is_manager { Some(counts(socket, timeout).await?) } else { None };
+        let counts = if is_manager { Some(counts(target, timeout).await?) } else { None };
         if self.options.format != Format::Table {
             let mut value = status::whole(&daemon);
             for (name, count) in counts.iter().flatten() {
@@ -42,8 +42,8 @@ impl Info {
     }
 }
 
-async fn counts(socket: &Path, timeout: Duration) -> Result<[(&'static str, usize); 2], Failure> {
-    let connection = Connection::open(socket, timeout).await?;
+async fn counts(target: &Target, timeout: Duration) -> Result<[(&'static str, usize); 2], Failure> {
+    let connection = target.open(timeout).await?;
     let nodes = Node::list(&connection, Selection::default()).await;
     let services = Service::list(&connection, Selection::default()).await;
     Ok([

@@ -1,6 +1,6 @@
 //! `skep`: the operator's command line.
 //!
-//! It talks to one daemon through its control socket, in Docker's terms. `commands` lists all commands; each group has a folder or a
+//! It talks to one daemon through its control socket or a manager's port (`target`, `remote`), in Docker's terms. `commands` lists all commands; each group has a folder or a
 //! file of its own. `fields`, `output` and `page` print objects, whose JSON is made in the crate `skep-shapes`, `resolve`, `objects` and `cluster` find and update them,
 //! `completion` answers Tab, `errors` holds what can go wrong.
 //!
@@ -13,7 +13,9 @@
 #[macro_use]
 mod console;
 
+mod audit;
 mod backup;
+mod browser;
 mod cluster;
 mod command_line;
 mod commands;
@@ -39,6 +41,7 @@ mod output;
 mod page;
 mod payload;
 mod raft;
+mod remote;
 mod resolve;
 mod secret;
 mod service;
@@ -49,8 +52,10 @@ mod stored;
 mod support_bundle;
 mod swarm;
 mod takeover;
+mod target;
 mod task;
 mod unused_options;
+mod user;
 mod version;
 
 use std::process::ExitCode;

@@ -78,6 +78,14 @@ pub const fn column(field: &'static str, heading: &'static str) -> Column {
     Column { field, heading }
 }
 
+/// The columns without the last one, if no row has anything in it.
+pub fn without_empty_last<'c>(columns: &'c [Column], rows: &[Value]) -> &'c [Column] {
+    match columns.split_last() {
+        Some((last, others)) if rows.iter().all(|row| row[last.field] == "") => others,
+        _ => columns,
+    }
+}
+
 /// The standard output.
 pub struct Output(Stream);
 

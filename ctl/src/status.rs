@@ -14,11 +14,11 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     cluster::cluster,
-    connect::Connection,
     errors::{Failure, advice, state_hint},
     network::shortages,
     output::{Format, InspectOptions, Output},
     shapes::time::timestamp,
+    target::Target,
 };
 
 /// How often a daemon that is not ready is asked again.
@@ -36,21 +36,21 @@ pub struct StatusCommand {
 
 impl StatusCommand {
     /// Prints the state. It opens the socket itself, since with `--wait` the daemon may not even be there yet.
-    pub async fn run(self, socket: &Path, timeout: Duration) -> Result<(), Failure> {
+    pub async fn run(self, target: &Target, timeout: Duration) -> Result<(), Failure> {
         let mut output = Output::stdout();
         let status = match self.wait {
-            None => ask(socket, timeout).await?,
-            Some(limit) => ready(socket, timeout, limit).await?,
+            None => ask(target, timeout).await?,
+            Some(limit) => ready(target, timeout, limit).await?,
         };
         if self.options.format != Format::Table {
             return output.inspect(&[whole(&status)], &self.options);
         }
         print(&mut output, &status)?;
-        if let Some(command) = docker_host(socket) {
+        if let Some(command) = target.socket().ok().and_then(docker_host) {
             output.line(format!("{:<13}{command}", "Docker API:"))?;
         }
         if status.state() == DaemonState::Active && status.role == "swarm-manager" {
-            shortages::warn(&Connection::open(socket, timeout).await?).await;
+            shortages::warn(&target.open(timeout).await?).await;
         }
         Ok(())
     }
@@ -71,14 +71,14 @@ fn docker_host(control: &Path) -> Option<String> {
 }
 
 /// What the daemon says of itself.
-pub async fn ask(socket: &Path, timeout: Duration) -> Result<GetStatusResponse, Failure> {
-    let connection = Connection::open(socket, timeout).await?;
+pub async fn ask(target: &Target, timeout: Duration) -> Result<GetStatusResponse, Failure> {
+    let connection = target.open(timeout).await?;
     let reply = connection.daemon().get_status(connection.request(GetStatusRequest {})).await;
     Ok(reply.map_err(Failure::call("read the state of the daemon"))?.into_inner())
 }
 
 async fn ready(
-    socket: &Path,
+    target: &Target,
     timeout: Duration,
     limit: Duration,
 ) -> Result<GetStatusResponse, Failure> {
@@ -86,10 +86,10 @@ async fn ready(
     loop {
         let left = deadline.saturating_duration_since(Instant::now()).max(POLL_INTERVAL);
         let call_limit = timeout.min(left);
-        let hint = match ask(socket, call_limit).await {
+        let hint = match ask(target, call_limit).await {
             Ok(status) if is_active_worker(&status) => return Ok(status),
             Ok(status) => match state_hint(&status) {
-                None if can_be_read(socket, call_limit).await => return Ok(status),
+                None if can_be_read(target, call_limit).await => return Ok(status),
                 None => "the swarm has no leader or no quorum, see 'skep raft status'".into(),
                 Some(hint) => hint,
             },
@@ -108,8 +108,8 @@ fn is_active_worker(status: &GetStatusResponse) -> bool {
 }
 
 /// Whether the swarm answers a question: only a leader with a quorum behind it does.
-async fn can_be_read(socket: &Path, limit: Duration) -> bool {
-    match Connection::open(socket, limit).await {
+async fn can_be_read(target: &Target, limit: Duration) -> bool {
+    match target.open(limit).await {
         Ok(connection) => cluster(&connection).await.is_ok(),
         Err(_) => false,
     }

@@ -1,6 +1,6 @@
 //! `skep version`: which program this is, and which one answers.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
 use serde_json::json;
 
@@ -8,6 +8,7 @@ use crate::{
     errors::Failure,
     output::{Format, InspectOptions, Output},
     status,
+    target::Target,
 };
 
 /// Show the versions of skep and of the daemon
@@ -19,10 +20,10 @@ pub struct Version {
 
 impl Version {
     /// Prints both versions; its own also when no daemon answers.
-    pub async fn run(self, socket: &Path, timeout: Duration) -> Result<(), Failure> {
+    pub async fn run(self, target: &Target, timeout: Duration) -> Result<(), Failure> {
         let mut output = Output::stdout();
         let own = env!("CARGO_PKG_VERSION");
-        let daemon = status::ask(socket, timeout).await;
+        let daemon = status::ask(target, timeout).await;
         if self.options.format != Format::Table {
             let daemon = daemon.as_ref().map(|status| json!({ "Version": status.version })).ok();
             let both = json!({ "Client": { "Version": own }, "Server": daemon });

@@ -1,9 +1,10 @@
-//! Authentication: a browser signs in with a printed link or the password, and then has a session.
+//! Authentication: a browser signs in with a printed link, the password, or as a user, and then has a session.
 
 use std::{
     collections::VecDeque,
     fmt,
-    sync::Mutex,
+    net::IpAddr,
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
@@ -13,16 +14,22 @@ use aws_lc_rs::{
     rand,
 };
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
+use skep_listener::throttle::Throttle;
 use tokio::sync::watch;
 use zeroize::Zeroizing;
 
+use crate::user::User;
+
 /// Random bytes of a token.
 const TOKEN_BYTES: usize = 32;
-/// Maximum sessions; beyond it, the one that was idle for longest is dropped.
+/// Maximum sessions of the link or the password; beyond it, the one that was idle for longest is dropped.
 const SESSIONS_MAX: usize = 64;
+
+/// The same for each user. The managers follow the swarm once for each session that is in use.
+const USER_SESSIONS_MAX: usize = 8;
 /// A session ends after this time without a request.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
-/// Delay after a wrong password or token, shared by all browsers to limit guessing.
+/// Delay for an address after a wrong password or link, to limit guessing.
 const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 /// The minimum length of a password, which gives control of the swarm.
 const PASSWORD_CHARS_MIN: usize = 12;
@@ -33,6 +40,8 @@ pub enum Access {
     Links(watch::Sender<String>),
     /// With a password.
     Password(Password),
+    /// Only as users of the swarm, which is possible with the others too.
+    Users,
 }
 
 /// A password, as its digest.
@@ -67,6 +76,8 @@ pub enum SignInError {
 struct Session {
     id: [u8; 32],
     used_at: Instant,
+    /// `None` for the link or the password.
+    user: Option<Arc<User>>,
 }
 
 #[derive(Default)]
@@ -75,13 +86,13 @@ struct State {
     link: Option<[u8; 32]>,
     /// Ordered by last use, oldest first.
     sessions: VecDeque<Session>,
-    refused_at: Option<Instant>,
 }
 
 /// The sessions of signed-in browsers. Only digests are kept.
 pub struct Sessions {
     access: Access,
     state: Mutex<State>,
+    refusals: Throttle,
 }
 
 impl fmt::Debug for Sessions {
@@ -93,7 +104,8 @@ impl fmt::Debug for Sessions {
 impl Sessions {
     /// Starts without sessions.
     pub fn new(access: Access) -> Sessions {
-        let sessions = Sessions { access, state: Mutex::default() };
+        let sessions =
+            Sessions { access, state: Mutex::default(), refusals: Throttle::new(1, REFUSAL_DELAY) };
         sessions.renew_link(&mut sessions.lock());
         sessions
     }
@@ -104,44 +116,70 @@ impl Sessions {
     }
 
     /// Starts a session if the link's token or the password is right, and returns its secret.
-    pub fn sign_in(&self, secret: &str, now: Instant) -> Result<Zeroizing<String>, SignInError> {
+    pub fn sign_in(
+        &self,
+        secret: &str,
+        source: Option<IpAddr>,
+        now: Instant,
+    ) -> Result<Zeroizing<String>, SignInError> {
         let mut state = self.lock();
-        if state.refused_at.is_some_and(|at| now.duration_since(at) < REFUSAL_DELAY) {
+        if self.refusals.is_throttled(source, now) {
             return Err(SignInError::TooSoon("too many attempts; wait a second"));
         }
         let given = hashed(secret);
         let is_right = match &self.access {
             Access::Links(_) => state.link.is_some_and(|link| is_equal(&link, &given)),
             Access::Password(Password(password)) => is_equal(password, &given),
+            Access::Users => false,
         };
         if !is_right {
-            state.refused_at = Some(now);
+            self.refusals.count(source, now);
             return Err(SignInError::Wrong(match self.access {
                 Access::Links(_) => "this link was used already; use the last one that was printed",
                 Access::Password(_) => "wrong password",
+                Access::Users => "this is not a token; tokens begin with SKEPTKN-1-",
             }));
         }
         self.renew_link(&mut state);
-        let session = token();
-        while state.sessions.len() >= SESSIONS_MAX {
-            state.sessions.pop_front();
-        }
-        state.sessions.push_back(Session { id: hashed(&session), used_at: now });
-        Ok(session)
+        drop(state);
+        Ok(self.start(None, now))
     }
 
-    /// Whether this is the secret of a session; it counts as used.
-    pub fn is_signed_in(&self, session: &str, now: Instant) -> bool {
-        let given = hashed(session);
+    /// Starts a session for somebody who was authenticated, and returns its secret.
+    pub fn start(&self, user: Option<Arc<User>>, now: Instant) -> Zeroizing<String> {
         let mut state = self.lock();
-        state.sessions.retain(|session| now.duration_since(session.used_at) < IDLE_TIMEOUT);
-        let found = state.sessions.iter().position(|session| is_equal(&session.id, &given));
-        let Some(mut session) = found.and_then(|index| state.sessions.remove(index)) else {
-            return false;
+        let is_same = |session: &Session| {
+            session.user.as_ref().map(|own| own.name()) == user.as_ref().map(|own| own.name())
         };
-        session.used_at = now;
+        let max = if user.is_some() { USER_SESSIONS_MAX } else { SESSIONS_MAX };
+        if state.sessions.iter().filter(|session| is_same(session)).count() >= max
+            && let Some(oldest) = state.sessions.iter().position(is_same)
+        {
+            state.sessions.remove(oldest);
+        }
+        let secret = token();
+        state.sessions.push_back(Session { id: hashed(&secret), used_at: now, user });
+        secret
+    }
+
+    /// The session with this secret, and its user if it has one. It counts as used.
+    pub fn find(&self, secret: &str, now: Instant) -> Option<Option<Arc<User>>> {
+        let given = hashed(secret);
+        let mut state = self.lock();
+        state.sessions.retain(|session| {
+            now.duration_since(session.used_at) < IDLE_TIMEOUT
+                && session.user.as_ref().is_none_or(|user| !user.is_revoked())
+        });
+        let found = state.sessions.iter().position(|session| is_equal(&session.id, &given))?;
+        let session = Session { used_at: now, ..state.sessions.remove(found)? };
+        let user = session.user.clone();
         state.sessions.push_back(session);
-        true
+        Some(user)
+    }
+
+    /// Whether people sign in with printed links.
+    pub fn has_links(&self) -> bool {
+        matches!(self.access, Access::Links(_))
     }
 
     /// Ends a session.
@@ -191,13 +229,13 @@ mod tests {
         let sessions = Sessions::new(Access::Links(links));
         let now = Instant::now();
         let first = printed.borrow().clone();
-        let session = sessions.sign_in(&first, now).unwrap();
-        assert!(sessions.is_signed_in(&session, now));
-        assert!(matches!(sessions.sign_in(&first, now), Err(SignInError::Wrong(_))));
+        let session = sessions.sign_in(&first, None, now).unwrap();
+        assert!(sessions.find(&session, now).is_some());
+        assert!(matches!(sessions.sign_in(&first, None, now), Err(SignInError::Wrong(_))));
         let second = printed.borrow().clone();
         assert_ne!(first, second);
-        assert!(matches!(sessions.sign_in(&second, now), Err(SignInError::TooSoon(_))));
-        assert!(sessions.sign_in(&second, now + REFUSAL_DELAY).is_ok());
+        assert!(matches!(sessions.sign_in(&second, None, now), Err(SignInError::TooSoon(_))));
+        assert!(sessions.sign_in(&second, None, now + REFUSAL_DELAY).is_ok());
     }
 
     #[test]
@@ -206,9 +244,16 @@ mod tests {
         let password = Password::new("correct horse battery").unwrap();
         let sessions = Sessions::new(Access::Password(password));
         let now = Instant::now();
-        assert!(sessions.sign_in("correct horse battery", now).is_ok());
-        assert!(sessions.sign_in("correct horse battery", now).is_ok());
-        assert_eq!(sessions.sign_in("", now).err(), Some(SignInError::Wrong("wrong password")));
+        assert!(sessions.sign_in("correct horse battery", None, now).is_ok());
+        assert!(sessions.sign_in("correct horse battery", None, now).is_ok());
+        assert_eq!(
+            sessions.sign_in("", None, now).err(),
+            Some(SignInError::Wrong("wrong password"))
+        );
+        assert!(
+            sessions.sign_in("correct horse battery", "192.0.2.1".parse().ok(), now).is_ok(),
+            "from another address"
+        );
     }
 
     #[test]
@@ -216,14 +261,14 @@ mod tests {
         let password = Password::new("correct horse battery").unwrap();
         let sessions = Sessions::new(Access::Password(password));
         let start = Instant::now();
-        let one = sessions.sign_in("correct horse battery", start).unwrap();
-        let two = sessions.sign_in("correct horse battery", start).unwrap();
-        assert!(sessions.is_signed_in(&one, start + 6 * DAY));
-        assert!(!sessions.is_signed_in(&two, start + 8 * DAY), "idle");
-        assert!(sessions.is_signed_in(&one, start + 8 * DAY));
+        let one = sessions.sign_in("correct horse battery", None, start).unwrap();
+        let two = sessions.sign_in("correct horse battery", None, start).unwrap();
+        assert!(sessions.find(&one, start + 6 * DAY).is_some());
+        assert!(sessions.find(&two, start + 8 * DAY).is_none(), "idle");
+        assert!(sessions.find(&one, start + 8 * DAY).is_some());
         sessions.sign_out(&one);
-        assert!(!sessions.is_signed_in(&one, start + 8 * DAY));
-        assert!(!sessions.is_signed_in("", start));
+        assert!(sessions.find(&one, start + 8 * DAY).is_none());
+        assert!(sessions.find("", start).is_none());
     }
 
     #[test]
@@ -231,10 +276,10 @@ mod tests {
         let password = Password::new("correct horse battery").unwrap();
         let sessions = Sessions::new(Access::Password(password));
         let now = Instant::now();
-        let sign_in = || sessions.sign_in("correct horse battery", now).unwrap();
+        let sign_in = || sessions.sign_in("correct horse battery", None, now).unwrap();
         let first = sign_in();
         let others: Vec<_> = (0..SESSIONS_MAX).map(|_| sign_in()).collect();
-        assert!(!sessions.is_signed_in(&first, now));
-        assert!(others.iter().all(|session| sessions.is_signed_in(session, now)));
+        assert!(sessions.find(&first, now).is_none());
+        assert!(others.iter().all(|session| sessions.find(session, now).is_some()));
     }
 }

@@ -35,6 +35,7 @@ const ALL: &[Asset] = assets! {
     "main.js"
     "pages.css"
     "pages.js"
+    "pages/audit.js"
     "pages/events.js"
     "pages/explanation.js"
     "pages/history.js"

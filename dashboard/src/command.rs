@@ -6,6 +6,7 @@
 use std::{fmt, io, sync::Arc, thread};
 
 use serde::Serialize;
+use skep_client::channel::OnBehalfOf;
 use tokio::sync::{Semaphore, oneshot};
 
 /// Maximum concurrent commands; further ones wait.
@@ -34,6 +35,7 @@ const fn changes(words: [&'static str; 2], options: &'static [&'static str]) -> 
 }
 
 const ALLOWED: &[Allowed] = &[
+    reads(["audit", "--format=json"], &["--limit", "--refused"]),
     reads(["service", "explain"], &["--format"]),
     reads(["service", "inspect"], &["--format"]),
     reads(["service", "history"], &["--format"]),
@@ -123,7 +125,7 @@ impl Printed {
     }
 }
 
-type Runner = dyn Fn(Vec<String>) -> io::Result<Printed> + Send + Sync;
+type Runner = dyn Fn(Vec<String>, OnBehalfOf) -> io::Result<Printed> + Send + Sync;
 
 /// Runs commands of `skep`.
 #[derive(Clone)]
@@ -143,18 +145,36 @@ impl Skep {
     pub fn with_runner(
         runner: impl Fn(Vec<String>) -> io::Result<Printed> + Send + Sync + 'static,
     ) -> Skep {
+        Skep::with_user_runner(move |words, user| match user.token {
+            None => runner(words),
+            Some(_) => Err(io::Error::other("this dashboard cannot run commands for users")),
+        })
+    }
+
+    /// Like [`with_runner`](Self::with_runner), for a runner that makes its calls on behalf of the user.
+    pub fn with_user_runner(
+        runner: impl Fn(Vec<String>, OnBehalfOf) -> io::Result<Printed> + Send + Sync + 'static,
+    ) -> Skep {
         Skep { runner: Arc::new(runner), permits: Arc::new(Semaphore::new(COMMANDS_MAX)) }
     }
 
     /// Runs a command without checking its `verdict`. The error is a message for the page. A command that has started runs to
     /// its end even if the future is dropped, so that closing a page leaves no change half done.
     pub async fn run(&self, words: Vec<String>) -> Result<Printed, String> {
+        self.run_for(words, OnBehalfOf::default()).await
+    }
+
+    pub(crate) async fn run_for(
+        &self,
+        words: Vec<String>,
+        user: OnBehalfOf,
+    ) -> Result<Printed, String> {
         let permit = Arc::clone(&self.permits).acquire_owned().await;
         let (runner, (sender, result)) = (Arc::clone(&self.runner), oneshot::channel());
         let cannot_run = |error| format!("cannot run the command: {error}");
         let thread = thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
             let _permit = permit;
-            let _ = sender.send(runner(words));
+            let _ = sender.send(runner(words, user));
         });
         thread.map_err(cannot_run)?;
         let result = result.await.map_err(|_| "the command panicked; report this as a bug")?;

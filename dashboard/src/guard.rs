@@ -3,7 +3,7 @@
 //! A browser sends the session's cookie only with requests of our own pages. The rules here hold without that as well: the
 //! `Host` must be ours, so that nobody's domain can be pointed at the dashboard, and so must the `Origin`.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, str::FromStr};
 
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header, uri::Authority};
 use rustls::{
@@ -11,6 +11,8 @@ use rustls::{
     pki_types::{CertificateDer, ServerName},
     server::ParsedCertificate,
 };
+
+use skep_listener::Peer;
 
 use crate::reply::Refusal;
 
@@ -21,6 +23,46 @@ pub enum Hosts {
     Loopback,
     /// Those that the certificate is for, and the loopback ones.
     Certificate(CertificateDer<'static>),
+    /// That of a reverse proxy. A proxy may also send the address that it connects to.
+    Proxy(PublicUrl),
+}
+
+/// The scheme, host and port by which browsers reach a reverse proxy.
+#[derive(Clone, Debug)]
+pub struct PublicUrl {
+    is_https: bool,
+    authority: Authority,
+}
+
+impl PublicUrl {
+    /// Whether the proxy has TLS.
+    pub fn is_https(&self) -> bool {
+        self.is_https
+    }
+}
+
+impl FromStr for PublicUrl {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<PublicUrl, &'static str> {
+        let text = text.trim().trim_end_matches('/').to_ascii_lowercase();
+        let parts = text
+            .split_once("://")
+            .filter(|(scheme, rest)| ["http", "https"].contains(scheme) && !rest.contains('@'));
+        let parsed = parts.and_then(|(scheme, rest)| {
+            let is_https = scheme == "https";
+            // Browsers leave the default port out of an origin.
+            Some(PublicUrl {
+                is_https,
+                authority: rest
+                    .strip_suffix(if is_https { ":443" } else { ":80" })
+                    .unwrap_or(rest)
+                    .parse()
+                    .ok()?,
+            })
+        });
+        parsed.ok_or("write a URL without a path, such as https://swarm.example.org")
+    }
 }
 
 impl Hosts {
@@ -29,7 +71,45 @@ impl Hosts {
         match self {
             Hosts::Loopback => "http",
             Hosts::Certificate(_) => "https",
+            Hosts::Proxy(url) => {
+                if url.is_https {
+                    "https"
+                } else {
+                    "http"
+                }
+            }
         }
+    }
+
+    /// The origin of the pages that a request for this host and port comes from.
+    pub fn origin(&self, host: &str) -> String {
+        let host = if let Hosts::Proxy(url) = self { url.authority.as_str() } else { host };
+        format!("{}://{host}", self.scheme())
+    }
+
+    /// The address of the browser. Behind a proxy, which is on this machine or in a private network, it is the one that the proxy
+    /// has added.
+    pub(crate) fn browser(&self, request: &http::request::Parts) -> Option<IpAddr> {
+        let peer = request.extensions.get::<Peer>().and_then(|peer| peer.0);
+        let is_near = peer.is_some_and(|addr| match addr {
+            IpAddr::V4(addr) => addr.is_loopback() || addr.is_private(),
+            IpAddr::V6(addr) => addr.is_loopback() || addr.is_unique_local(),
+        });
+        let forwarded = || {
+            request
+                .headers
+                .get_all("x-forwarded-for")
+                .iter()
+                .next_back()?
+                .to_str()
+                .ok()?
+                .rsplit(',')
+                .next()?
+                .trim()
+                .parse()
+                .ok()
+        };
+        (matches!(self, Hosts::Proxy(_)) && is_near).then(forwarded).flatten().or(peer)
     }
 
     fn has(&self, host: &str) -> bool {
@@ -38,7 +118,14 @@ impl Hosts {
         if is_loopback || host.eq_ignore_ascii_case("localhost") {
             return true;
         }
-        let Hosts::Certificate(certificate) = self else { return false };
+        let certificate = match self {
+            Hosts::Loopback => return false,
+            Hosts::Proxy(url) => {
+                return host.eq_ignore_ascii_case(url.authority.host())
+                    || host.parse::<IpAddr>().is_ok();
+            }
+            Hosts::Certificate(certificate) => certificate,
+        };
         let name = ServerName::try_from(host);
         let certificate = ParsedCertificate::try_from(certificate);
         matches!((name, certificate), (Ok(name), Ok(certificate)) if verify_server_name(&certificate, &name).is_ok())
@@ -52,13 +139,16 @@ pub fn check(hosts: &Hosts, method: &Method, headers: &HeaderMap) -> Result<Auth
     let host = host.filter(|host| hosts.has(host.host())).ok_or(Refusal(
         StatusCode::MISDIRECTED_REQUEST,
         match hosts {
-            Hosts::Loopback => "invalid host name; use localhost or 127.0.0.1",
+            Hosts::Loopback => {
+                "invalid host name; use localhost or 127.0.0.1, or start the dashboard with --url"
+            }
+            Hosts::Proxy(_) => "invalid host name; use the one in the dashboard's --url",
             Hosts::Certificate(_) => {
                 "this name is not in the dashboard's certificate; use one that is"
             }
         },
     ))?;
-    let own = format!("{}://{host}", hosts.scheme());
+    let own = hosts.origin(host.as_str());
     let is_own = match text(header::ORIGIN) {
         Some(origin) => origin.eq_ignore_ascii_case(&own),
         // Browsers leave it out where nothing changes.
@@ -73,6 +163,13 @@ pub fn check(hosts: &Hosts, method: &Method, headers: &HeaderMap) -> Result<Auth
         ));
     }
     Ok(host)
+}
+
+/// Whether a person has followed a link to a page, from wherever. A page is the same file for everybody, and changes nothing.
+pub fn is_link_to_page(method: &Method, path: &str, headers: &HeaderMap) -> bool {
+    method == Method::GET
+        && !path.starts_with("/api/")
+        && headers.get("sec-fetch-dest").is_some_and(|dest| dest == "document")
 }
 
 /// The security headers of every response.

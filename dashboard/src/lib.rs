@@ -2,7 +2,8 @@
 //!
 //! `live` follows the swarm once for all browsers, and keeps small rows of what pages show. A browser gets them in one
 //! stream, and from then on every change. Pages change nothing themselves: they run commands of `skep` (`command`), which
-//! they also show. `guard` refuses requests of other sites, `access` those without a session. The pages are in `web/`.
+//! they also show. `guard` refuses requests of other sites, `access` those without a session, which `sign_in` starts. A
+//! `user` of the swarm has a `live` of their own, which shows what the managers let them see. The pages are in `web/`.
 
 #![forbid(unsafe_code)]
 
@@ -15,8 +16,10 @@ mod live;
 mod logs;
 mod reply;
 mod routes;
+mod sign_in;
+mod user;
 
 pub use access::{Access, Password, PasswordError};
 pub use command::{Printed, Skep};
-pub use guard::Hosts;
+pub use guard::{Hosts, PublicUrl};
 pub use routes::{Dashboard, Options};

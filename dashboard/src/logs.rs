@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use axum::{
+    Extension,
     extract::{Query, State},
     response::Response,
 };
@@ -10,13 +11,13 @@ use bytes::Bytes;
 use futures::stream;
 use serde::Deserialize;
 use serde_json::json;
-use skep_client::log_stream::LogStream;
+use skep_client::{backend::Backend, log_stream::LogStream};
 use skep_proto::{
     log_notice::is_notice,
     swarmkit::{LogMessage, LogSelector, LogStream as Output, LogSubscriptionOptions},
 };
 
-use crate::{live::unix_ms, reply::event_stream, routes::Context};
+use crate::{live::unix_ms, reply::event_stream, routes::Context, sign_in::Browser};
 
 /// Lines of each task that are sent at the beginning.
 const TAIL_MAX: i64 = 10_000;
@@ -31,7 +32,11 @@ pub struct LogsQuery {
 }
 
 /// Answers with the last lines, and then with new ones.
-pub async fn follow(State(context): State<Context>, Query(query): Query<LogsQuery>) -> Response {
+pub async fn follow(
+    State(context): State<Context>,
+    Extension(browser): Extension<Browser>,
+    Query(query): Query<LogsQuery>,
+) -> Response {
     let ids = |id: String| if id.is_empty() { Vec::new() } else { vec![id] };
     let selector = LogSelector {
         service_ids: ids(query.service),
@@ -45,7 +50,11 @@ pub async fn follow(State(context): State<Context>, Query(query): Query<LogsQuer
         tail: -query.tail.clamp(1, TAIL_MAX) - 1,
         since: None,
     };
-    let logs = LogStream::new(context.backend.clone(), selector, options);
+    let logs = LogStream::new(
+        Backend::new(context.channel.on_behalf_of(&browser.on_behalf_of())),
+        selector,
+        options,
+    );
     let frames = stream::unfold(Some(logs), |logs| async {
         let mut logs = logs?;
         Some(match logs.next().await {

@@ -2,30 +2,31 @@
 //!
 //! Nothing changes by a GET. Each request passes `guard` first; what is below `/api/` also needs a session, which is a cookie.
 
-use std::{convert::Infallible, sync::Arc, time::Instant};
+use std::{convert::Infallible, sync::Arc};
 
 use axum::{
-    Json, Router,
+    Extension, Json, Router,
     extract::{DefaultBodyLimit, Path, Request, State},
     response::{IntoResponse as _, Response},
     routing::{get, post},
 };
-use http::{HeaderMap, HeaderValue, StatusCode, header, uri::Authority};
+use futures::StreamExt as _;
+use http::{HeaderMap, HeaderValue, StatusCode, header};
 use serde::Deserialize;
 use serde_json::json;
-use skep_client::backend::Backend;
+use skep_client::channel::Channel;
 use tokio::{sync::Semaphore, task::JoinSet};
-use tonic::transport::Channel;
 use tower::ServiceExt as _;
 
 use crate::{
-    access::{Access, Sessions, SignInError},
+    access::{Access, Sessions},
     assets,
     command::{Skep, Verdict, verdict},
     guard::{self, Hosts},
     live::Live,
     logs,
     reply::{Refusal, event_stream},
+    sign_in::{self, Browser},
 };
 
 /// The largest body of a request.
@@ -46,11 +47,12 @@ pub struct Options {
 }
 
 pub struct Inner {
-    pub backend: Backend,
-    live: Live,
-    sessions: Sessions,
-    hosts: Hosts,
-    read_only: bool,
+    pub channel: Channel,
+    /// For the sessions of the link or the password, if there can be such.
+    live: Option<Live>,
+    pub sessions: Sessions,
+    pub hosts: Hosts,
+    pub read_only: bool,
     skep: Skep,
     /// Permits for streams.
     pub streams: Arc<Semaphore>,
@@ -69,11 +71,12 @@ pub struct Dashboard {
 
 impl Dashboard {
     /// Begins to follow the swarm of the daemon behind `channel`.
-    pub fn start(channel: Channel, options: Options) -> Dashboard {
-        let mut tasks = JoinSet::new();
+    pub fn start(channel: impl Into<Channel>, options: Options) -> Dashboard {
+        let (channel, mut tasks) = (channel.into(), JoinSet::new());
         let context = Arc::new(Inner {
-            backend: Backend::new(channel.clone()),
-            live: Live::start(channel, &mut tasks),
+            live: (!matches!(options.access, Access::Users))
+                .then(|| Live::start(channel.clone(), &mut tasks)),
+            channel,
             sessions: Sessions::new(options.access),
             hosts: options.hosts,
             read_only: options.read_only,
@@ -82,7 +85,11 @@ impl Dashboard {
             _tasks: tasks,
         });
         let router = Router::new()
-            .route("/api/session", get(session).post(sign_in).delete(sign_out))
+            .route(
+                "/api/session",
+                get(sign_in::describe).post(sign_in::sign_in).delete(sign_in::sign_out),
+            )
+            .route("/api/session/provider", post(sign_in::begin))
             .route("/api/live", get(changes))
             .route("/api/logs", get(logs::follow))
             .route("/api/run", post(run))
@@ -97,8 +104,8 @@ impl Dashboard {
 
     /// Answers one request. Refusals are answers too.
     pub async fn answer(self, request: Request) -> Result<Response, Infallible> {
-        let mut response = match self.admit(&request) {
-            Ok(()) => self.router.oneshot(request).await?,
+        let mut response = match self.admit(request) {
+            Ok(request) => self.router.oneshot(request).await?,
             Err(refusal) => refusal.into_response(),
         };
         for (name, value) in guard::HEADERS {
@@ -109,93 +116,28 @@ impl Dashboard {
         Ok(response)
     }
 
-    fn admit(&self, request: &Request) -> Result<(), Refusal> {
-        let host = guard::check(&self.context.hosts, request.method(), request.headers())?;
-        let path = request.uri().path();
-        if !path.starts_with("/api/") || path == "/api/session" {
-            return Ok(());
+    fn admit(&self, request: Request) -> Result<Request, Refusal> {
+        let (mut head, body) = request.into_parts();
+        if guard::is_link_to_page(&head.method, head.uri.path(), &head.headers) {
+            head.headers.remove("sec-fetch-site");
         }
-        match own_session(&self.context, &host, request.headers()) {
-            Some(_) => Ok(()),
-            None => Err(Refusal(StatusCode::UNAUTHORIZED, "sign in first")),
+        let hosts = &self.context.hosts;
+        let browser = Browser::new(
+            &self.context,
+            guard::check(hosts, &head.method, &head.headers)?,
+            hosts.browser(&head),
+            &head.headers,
+        );
+        let path = head.uri.path();
+        if path.starts_with("/api/")
+            && !["/api/session", "/api/session/provider"].contains(&path)
+            && !browser.is_signed_in()
+        {
+            return Err(Refusal(StatusCode::UNAUTHORIZED, "sign in first"));
         }
+        head.extensions.insert(browser);
+        Ok(Request::from_parts(head, body))
     }
-}
-
-/// The name of the cookie. Browsers send cookies to all ports of a host, and each dashboard needs its own.
-fn cookie_name(host: &Authority) -> String {
-    format!("skep-{}", host.port_u16().unwrap_or_default())
-}
-
-/// The secret of the request's session, if there is such a session.
-fn own_session<'h>(context: &Inner, host: &Authority, headers: &'h HeaderMap) -> Option<&'h str> {
-    let name = cookie_name(host);
-    let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
-    let pairs = cookies.flat_map(|cookies| cookies.split(';')).filter_map(|c| c.split_once('='));
-    let (_, secret) = pairs.into_iter().find(|(key, _)| key.trim() == name)?;
-    context.sessions.is_signed_in(secret, Instant::now()).then_some(secret)
-}
-
-/// A cookie that is sent with requests of our own pages only, and that scripts cannot read.
-fn cookie(context: &Inner, host: &Authority, secret: &str, seconds: u32) -> HeaderValue {
-    let secure = if context.hosts.scheme() == "https" { "; Secure" } else { "" };
-    let name = cookie_name(host);
-    let text =
-        format!("{name}={secret}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}");
-    // Our own text: a port, and the letters of a token.
-    HeaderValue::from_str(&text).unwrap_or_else(|_| HeaderValue::from_static(""))
-}
-
-/// Seconds until a browser forgets its session; the server forgets one that is idle long before.
-const COOKIE_SECONDS: u32 = 365 * 24 * 3600;
-
-/// The host was checked before.
-fn host(headers: &HeaderMap) -> Option<Authority> {
-    headers.get(header::HOST)?.to_str().ok()?.parse().ok()
-}
-
-async fn session(State(context): State<Context>, headers: HeaderMap) -> Response {
-    let is_signed_in =
-        host(&headers).is_some_and(|host| own_session(&context, &host, &headers).is_some());
-    Json(json!({
-        "signedIn": is_signed_in,
-        "password": context.sessions.has_password(),
-        "readOnly": context.read_only,
-        "version": env!("CARGO_PKG_VERSION"),
-    }))
-    .into_response()
-}
-
-#[derive(Deserialize)]
-struct Credentials {
-    /// The password, or the token of a link.
-    secret: String,
-}
-
-async fn sign_in(
-    State(context): State<Context>,
-    headers: HeaderMap,
-    Json(given): Json<Credentials>,
-) -> Response {
-    let Some(host) = host(&headers) else { return StatusCode::BAD_REQUEST.into_response() };
-    match context.sessions.sign_in(&given.secret, Instant::now()) {
-        Ok(secret) => {
-            let cookie = cookie(&context, &host, &secret, COOKIE_SECONDS);
-            (StatusCode::NO_CONTENT, [(header::SET_COOKIE, cookie)]).into_response()
-        }
-        Err(SignInError::Wrong(why)) => Refusal(StatusCode::UNAUTHORIZED, why).into_response(),
-        Err(SignInError::TooSoon(why)) => {
-            Refusal(StatusCode::TOO_MANY_REQUESTS, why).into_response()
-        }
-    }
-}
-
-async fn sign_out(State(context): State<Context>, headers: HeaderMap) -> Response {
-    let Some(host) = host(&headers) else { return StatusCode::BAD_REQUEST.into_response() };
-    if let Some(secret) = own_session(&context, &host, &headers) {
-        context.sessions.sign_out(secret);
-    }
-    (StatusCode::NO_CONTENT, [(header::SET_COOKIE, cookie(&context, &host, "", 0))]).into_response()
 }
 
 #[derive(Deserialize)]
@@ -207,15 +149,26 @@ struct Position {
 
 async fn changes(
     State(context): State<Context>,
+    Extension(browser): Extension<Browser>,
     axum::extract::Query(position): axum::extract::Query<Position>,
     headers: HeaderMap,
 ) -> Response {
     let last = headers.get("last-event-id").and_then(|id| id.to_str().ok());
-    let frames = context.live.stream(Some(last.unwrap_or(&position.after)));
-    event_stream(&context.streams, frames)
+    let shared = || Some((context.live.clone()?, Default::default()));
+    let Some((live, ended)) = browser.user.map(|user| user.live()).or_else(shared) else {
+        return unknown().await.into_response();
+    };
+    event_stream(
+        &context.streams,
+        live.stream(Some(last.unwrap_or(&position.after))).take_until(ended.cancelled_owned()),
+    )
 }
 
-async fn run(State(context): State<Context>, Json(words): Json<Vec<String>>) -> Response {
+async fn run(
+    State(context): State<Context>,
+    Extension(browser): Extension<Browser>,
+    Json(words): Json<Vec<String>>,
+) -> Response {
     match verdict(&words) {
         Verdict::Refused => {
             let why = "pages cannot run this command; run it in a terminal";
@@ -227,7 +180,7 @@ async fn run(State(context): State<Context>, Json(words): Json<Vec<String>>) -> 
         }
         Verdict::Changes | Verdict::Reads => {}
     }
-    match context.skep.run(words).await {
+    match context.skep.run_for(words, browser.on_behalf_of()).await {
         Ok(printed) => Json(printed).into_response(),
         Err(error) => {
             (StatusCode::INTERNAL_SERVER_ERROR, Json(json!({ "error": error }))).into_response()

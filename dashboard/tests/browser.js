@@ -51,10 +51,9 @@ export async function visit(page, path) {
   await page.locator('main h1').waitFor();
 }
 
-/** Runs `use` with a page that is signed in. @param {(page: Page, browser: Browser) => Promise<void>} use */
-export async function inBrowser(use) {
+export function launch() {
   const isRoot = process.getuid?.() === 0;
-  const browser = await chromium.launch({
+  return chromium.launch({
     executablePath: '/usr/bin/chromium',
     args: [
       '--disable-gpu',
@@ -66,6 +65,11 @@ export async function inBrowser(use) {
       ...(isRoot ? ['--no-sandbox'] : []),
     ],
   });
+}
+
+/** Runs `use` with a page that is signed in. @param {(page: Page, browser: Browser) => Promise<void>} use */
+export async function inBrowser(use) {
+  const browser = await launch();
   try {
     const context = await browser.newContext();
     const page = await open(context);

@@ -4,7 +4,7 @@
 
 import { canaryStep, isScheduled, quorum, serviceHealth } from './health.js';
 import { connection } from './live.js';
-import { access } from './session.js';
+import { access, may } from './session.js';
 import { swarm } from './swarm.js';
 
 /**
@@ -16,9 +16,23 @@ import { swarm } from './swarm.js';
  *   destroys?: string, note?: string}} Action
  */
 
-/** Whether the swarm takes changes from this page. */
-const takesChanges = () =>
-  !access.readOnly && connection.state === 'live' && Boolean(swarm.tables.raft.get('status')?.leader);
+/**
+ * Whether the swarm takes changes from this page that need this permission.
+ * @param {string} permission
+ * @param {string} [stack]
+ */
+const takesChanges = (permission, stack) =>
+  may(permission, stack) &&
+  !access.readOnly &&
+  connection.state === 'live' &&
+  Boolean(swarm.tables.raft.get('status')?.leader);
+
+/** Only administrators change what is in no stack. @param {Named} object */
+const mayDeploy = (object) => may(object.stack ? 'deploy' : 'administer', object.stack);
+
+/** Operators are not offered what needs a deployer. @param {Action[]} actions @param {boolean} isDeployer */
+const offered = (actions, isDeployer) =>
+  actions.filter((action) => isDeployer || !['Update', 'Release', 'Remove'].includes(action.name));
 
 /**
  * How a command names an object: by its name if that is unmistakable, else by its ID.
@@ -36,7 +50,7 @@ export const serviceCalled = (service) => called(swarm.tables.service.values(), 
 
 /** @param {Service} service @returns {Action[]} */
 export function serviceActions(service) {
-  if (!takesChanges()) return [];
+  if (!takesChanges('operate', service.stack)) return [];
   const name = serviceCalled(service);
   /** @type {Action[]} */
   const actions = canaryStep(service) ? canaryActions('service', name, service.name) : [];
@@ -97,7 +111,7 @@ export function serviceActions(service) {
     destroys: 'The service and all its containers are removed.',
     words: () => ['service', 'rm', name],
   });
-  return actions;
+  return offered(actions, mayDeploy(service));
 }
 
 /**
@@ -123,7 +137,7 @@ const canaryActions = (kind, name, shown) => [
 
 /** @param {Service} service @param {number} number @returns {Action[]} */
 export function revisionActions(service, number) {
-  if (!takesChanges()) return [];
+  if (!takesChanges('operate', service.stack)) return [];
   return [
     {
       name: 'Roll back to it',
@@ -136,7 +150,7 @@ export function revisionActions(service, number) {
 
 /** @param {SwarmNode} node @returns {Action[]} */
 export function nodeActions(node) {
-  if (!takesChanges()) return [];
+  if (!takesChanges('administer')) return [];
   const name = called(swarm.tables.node.values(), node);
   /** @type {Action[]} */
   const actions = [];
@@ -197,7 +211,7 @@ function mayDemote(node) {
  * @returns {Action[]}
  */
 export function payloadActions(kind, object) {
-  if (!takesChanges() || usersOf(kind, object.id).length) return [];
+  if (!takesChanges('deploy', object.stack) || !mayDeploy(object) || usersOf(kind, object.id).length) return [];
   const name = called(swarm.tables[kind].values(), object);
   return [
     {
@@ -220,7 +234,14 @@ export const usersOf = (kind, id) =>
 /** @param {Network} network @returns {Action[]} */
 export function networkActions(network) {
   const use = swarm.tables.usage.get(network.id);
-  if (!takesChanges() || usersOf('network', network.id).length || use?.services || use?.tasks) return [];
+  if (
+    !takesChanges('deploy', network.stack) ||
+    !mayDeploy(network) ||
+    usersOf('network', network.id).length ||
+    use?.services ||
+    use?.tasks
+  )
+    return [];
   const name = called(swarm.tables.network.values(), network);
   return [
     {
@@ -234,25 +255,28 @@ export function networkActions(network) {
 
 /** @param {string} name @returns {Action[]} */
 export function stackActions(name) {
-  if (!takesChanges() || !/^[A-Za-z0-9][A-Za-z0-9_.-]*$/.test(name)) return [];
+  if (!takesChanges('operate', name) || !/^[A-Za-z0-9][A-Za-z0-9_.-]*$/.test(name)) return [];
   const hasCanaries = [...swarm.tables.service.values()].some(
     (service) => service.stack === name && canaryStep(service),
   );
-  return [
-    ...(hasCanaries ? canaryActions('stack', name, `stack ${name}`) : []),
-    {
-      name: 'Roll back',
-      title: `Roll stack ${name} back`,
-      note: 'All its services return to the last successful deployment with different content.',
-      words: () => ['stack', 'rollback', '--detach', name],
-    },
-    {
-      name: 'Remove',
-      title: `Remove stack ${name}`,
-      destroys: 'Its services, networks, secrets, configs and deployment history are removed.',
-      words: () => ['stack', 'rm', name],
-    },
-  ];
+  return offered(
+    [
+      ...(hasCanaries ? canaryActions('stack', name, `stack ${name}`) : []),
+      {
+        name: 'Roll back',
+        title: `Roll stack ${name} back`,
+        note: 'All its services return to the last successful deployment with different content.',
+        words: () => ['stack', 'rollback', '--detach', name],
+      },
+      {
+        name: 'Remove',
+        title: `Remove stack ${name}`,
+        destroys: 'Its services, networks, secrets, configs and deployment history are removed.',
+        words: () => ['stack', 'rm', name],
+      },
+    ],
+    may('deploy', name),
+  );
 }
 
 /** @param {string} stack @returns {Action[]} */
@@ -283,7 +307,7 @@ export function deploymentActions(stack, number) {
 
 /** @returns {Action[]} */
 export function generalActions() {
-  if (!takesChanges()) return [];
+  if (!takesChanges('administer')) return [];
   return [
     {
       name: 'Create service',

@@ -45,7 +45,7 @@ export async function run(words) {
 const ANSWERS_MAX = 30;
 /** An answer is asked for again at most this often. */
 const AGE_MIN = 2_000;
-/** @typedef {{value: any, error: string, version: unknown, askedAt: number, isAsked: boolean}} Answer */
+/** @typedef {{value: any, error: string, warnings: string, version: unknown, askedAt: number, isAsked: boolean}} Answer */
 /** @type {Map<string, Answer>} */
 const answers = new Map();
 
@@ -68,7 +68,7 @@ export function ask(words, version, read = JSON.parse) {
   const key = words.join('\n');
   let answer = answers.get(key);
   if (!answer) {
-    answer = { value: null, error: '', version: undefined, askedAt: 0, isAsked: false };
+    answer = { value: null, error: '', warnings: '', version: undefined, askedAt: 0, isAsked: false };
     answers.set(key, answer);
     if (answers.size > ANSWERS_MAX) answers.delete(/** @type {string} */ (answers.keys().next().value));
   }
@@ -92,7 +92,7 @@ async function fill(answer, words, version, read) {
   const { code, out, err } = await run(words);
   answer.isAsked = false;
   answer.version = version;
-  answer.error = code === 0 ? '' : err;
+  [answer.error, answer.warnings] = code === 0 ? ['', err] : [err, ''];
   if (code === 0) answer.value = read(out);
   redraw();
 }

@@ -1,7 +1,7 @@
 // Keys that work on every page.
 
 import { drawNow, redraw } from './frame.js';
-import { PAGES } from './pages.js';
+import { offeredPages } from './pages.js';
 import { openPalette } from './palette.js';
 import { go, path } from './route.js';
 import { help } from './shell.js';
@@ -21,7 +21,7 @@ function keydown(event) {
   if (event.ctrlKey || event.metaKey || event.altKey || target.closest('input, textarea, select, dialog')) return;
   const isSecond = event.timeStamp - leadingAt < SECOND_MAX;
   leadingAt = event.key === 'g' ? event.timeStamp : -Infinity;
-  const page = isSecond && PAGES.find((one) => one.keys === event.key);
+  const page = isSecond && offeredPages().find((one) => one.keys === event.key);
   if (page) go(path(page.name));
   else if (event.key === '/') {
     // The key before may have led to another page.

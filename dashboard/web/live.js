@@ -4,6 +4,7 @@
 // stream itself. A page that nobody sees gives its stream up, because browsers allow only a few for each site.
 
 import { redraw, redrawSoon } from './frame.js';
+import { access, readSession } from './session.js';
 import { apply, emptyTables, swarm } from './swarm.js';
 
 /** Silence after which the connection counts as lost. */
@@ -88,11 +89,11 @@ function open() {
   });
 }
 
-/** A stream does not say why it was refused. */
+/** A stream does not say why it has ended: the session may be over, or have other permissions. */
 async function checkSession() {
   try {
-    const answer = await fetch('/api/session');
-    if (answer.ok && !(await answer.json()).signedIn) setState('signed out');
+    await readSession();
+    if (!access.signedIn) setState('signed out');
   } catch {
     // Nobody answers: it goes on trying.
   }

@@ -4,12 +4,12 @@ import { show } from './dom.js';
 import { drawWith, redraw } from './frame.js';
 import { listenToKeys } from './keys.js';
 import { connection, goLive } from './live.js';
-import { PAGES } from './pages.js';
+import { offeredPages, PAGES } from './pages.js';
 import { leaveLogs } from './pages/logs.js';
 import { nothing } from './parts.js';
 import { problems } from './problems.js';
 import { followLinks, place } from './route.js';
-import { access, readSession, signIn } from './session.js';
+import { access, readSession, returnFromProvider, signIn } from './session.js';
 import { shell } from './shell.js';
 import { setSignInError, signInPage } from './signin.js';
 
@@ -19,7 +19,7 @@ const CLOCK = 5_000;
 function page() {
   const { page: name, id } = place();
   if (name !== 'logs') leaveLogs();
-  const found = PAGES.find((one) => one.name === name);
+  const found = offeredPages().find((one) => one.name === name);
   if (!found || (id && !found.detail)) return nothing('There is no such page.');
   return id ? found.detail?.(id) : found.view();
 }
@@ -53,7 +53,8 @@ await readSession();
 // Tokens have this length; other fragments are places in a page.
 if (/^[\w-]{43}$/.test(secret)) {
   history.replaceState(null, '', location.pathname + location.search);
-  if (!access.signedIn) setSignInError(await signIn(secret));
+  if (!access.signedIn) setSignInError(await signIn({ secret }));
 }
+if (location.pathname === '/signin') setSignInError(await returnFromProvider());
 if (access.signedIn) begin();
 else redraw();

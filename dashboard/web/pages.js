@@ -2,6 +2,7 @@
 
 /** @import {Child} from './dom.js' */
 
+import { auditPage } from './pages/audit.js';
 import { managersPage } from './pages/managers.js';
 import { eventsPage } from './pages/events.js';
 import { logsPage } from './pages/logs.js';
@@ -16,10 +17,12 @@ import { stackPage, stacksPage } from './pages/stacks.js';
 import { taskPage } from './pages/task.js';
 import { tasksPage } from './pages/tasks.js';
 import { topologyPage } from './pages/topology.js';
+import { access, may, maySomewhere } from './session.js';
 
 /**
  * `keys` leads to it after `g`.
- * @typedef {{name: string, title: string, keys: string, group: number, view: () => Child, detail?: (id: string) => Child}} Page
+ * @typedef {{name: string, title: string, keys: string, group: number, view: () => Child, detail?: (id: string) => Child,
+ *   isOffered?: () => boolean}} Page
  */
 
 /** @type {Page[]} */
@@ -35,5 +38,16 @@ export const PAGES = [
   { name: 'configs', title: 'Configs', keys: 'c', group: 3, view: configsPage },
   { name: 'managers', title: 'Managers', keys: 'm', group: 4, view: managersPage },
   { name: 'events', title: 'Events', keys: 'e', group: 4, view: eventsPage },
-  { name: 'logs', title: 'Logs', keys: 'l', group: 4, view: logsPage },
+  { name: 'logs', title: 'Logs', keys: 'l', group: 4, view: logsPage, isOffered: () => maySomewhere('logs') },
+  {
+    name: 'audit',
+    title: 'Audit log',
+    keys: 'u',
+    group: 4,
+    view: auditPage,
+    isOffered: () => access.hasUsers && may('administer'),
+  },
 ];
+
+/** The pages that this session may use. */
+export const offeredPages = () => PAGES.filter((page) => page.isOffered?.() ?? true);

@@ -7,7 +7,7 @@ import { openAction, showModal } from './dialog.js';
 import { h } from './dom.js';
 import { redraw } from './frame.js';
 import { icon } from './icons.js';
-import { PAGES } from './pages.js';
+import { offeredPages } from './pages.js';
 import { matcher } from './parts.js';
 import { go, path } from './route.js';
 import { computed } from './swarm.js';
@@ -34,7 +34,7 @@ function close() {
 /** Pages first, then objects, then what can be done with them. */
 const entries = computed((tables) => {
   /** @type {Entry[]} */
-  const found = PAGES.map((page) => ({
+  const found = offeredPages().map((page) => ({
     text: page.title,
     kind: 'page',
     icon: page.name || 'overview',

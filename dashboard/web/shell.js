@@ -8,7 +8,7 @@ import { redraw } from './frame.js';
 import { outage, serviceHealth } from './health.js';
 import { glyph, icon } from './icons.js';
 import { connection } from './live.js';
-import { PAGES } from './pages.js';
+import { offeredPages } from './pages.js';
 import { openPalette, palette } from './palette.js';
 import { status } from './parts.js';
 import { problems } from './problems.js';
@@ -48,33 +48,36 @@ function navigation() {
       h(
         'ul',
         { key: group },
-        PAGES.filter((page) => page.group === group).map((page) => {
-          const { all, bad } = counts()[page.name] ?? {};
-          return h(
-            'li',
-            { key: page.name },
-            h(
-              'a',
-              {
-                href: path(page.name),
-                'aria-current': page.name === present ? 'page' : null,
-                on: {
-                  click: () => {
-                    menu.isOpen = false;
+        offeredPages()
+          .filter((page) => page.group === group)
+          .map((page) => {
+            const { all, bad } = counts()[page.name] ?? {};
+            return h(
+              'li',
+              { key: page.name },
+              h(
+                'a',
+                {
+                  href: path(page.name),
+                  'aria-current': page.name === present ? 'page' : null,
+                  on: {
+                    click: () => {
+                      menu.isOpen = false;
+                    },
                   },
                 },
-              },
-              icon(page.name || 'overview'),
-              h('span', null, page.title),
-              bad
-                ? h('b.bad', null, number(bad), h('span.unseen', null, ' in trouble'))
-                : all !== undefined && h('small', null, number(all)),
-            ),
-          );
-        }),
+                icon(page.name || 'overview'),
+                h('span', null, page.title),
+                bad
+                  ? h('b.bad', null, number(bad), h('span.unseen', null, ' in trouble'))
+                  : all !== undefined && h('small', null, number(all)),
+              ),
+            );
+          }),
       ),
     ),
-    access.password && h('button.quiet', { type: 'button', on: { click: signOut } }, 'Sign out'),
+    (access.password || access.user) &&
+      h('button.quiet', { type: 'button', title: access.user, on: { click: signOut } }, 'Sign out'),
   );
 }
 
@@ -91,11 +94,11 @@ function banner() {
   );
 }
 
-const KEYS = [
+const shortcuts = () => [
   ['/', 'Search on this page'],
   ['Ctrl K', 'Find anything, and run actions'],
   ['?', 'This help'],
-  ...PAGES.map((page) => [`g ${page.keys}`, page.title]),
+  ...offeredPages().map((page) => [`g ${page.keys}`, page.title]),
 ];
 
 function helpDialog() {
@@ -111,7 +114,7 @@ function helpDialog() {
     h(
       'dl',
       null,
-      KEYS.map(([keys, text]) =>
+      shortcuts().map(([keys, text]) =>
         h(
           'div',
           { key: keys },
@@ -158,6 +161,7 @@ export function shell(page) {
         h('span', null, 'Find or do anything'),
         h('kbd', null, 'Ctrl K'),
       ),
+      access.user && h('bdi.user', null, access.user),
       h('div.connection', { role: 'status' }, connectionState()),
     ),
     h(

@@ -10,12 +10,14 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
+use futures::FutureExt as _;
 use skep_api::{certificate_subject, gateway::NO_LEADER, listener::SocketFile};
 use skep_client::entrance::Entrance;
 use skep_docker::{
     backend::Replica,
     server::{Server, serve, serve_per_connection, tls, tls::TlsListener},
 };
+use skep_objects::api_role::discovery_socket;
 use skep_proto::swarmkit::control_server::Control;
 use tokio::{
     net::{TcpListener, TcpStream, UnixListener},
@@ -31,6 +33,7 @@ use self::{
     find_engine::find_engine,
 };
 use crate::{
+    access::{engine_guard::EngineGuard, port},
     daemon::{Daemon, State},
     local_engine::EngineConfig,
     options::{DockerAddress, DockerOptions, EngineOption},
@@ -48,6 +51,8 @@ const GROUPS: &str = "/etc/group";
 #[derive(Default)]
 pub struct Listeners {
     sockets: Vec<(UnixListener, SocketFile)>,
+    /// Beside the first socket.
+    discovery: Option<(UnixListener, SocketFile)>,
     ports: Vec<(TcpListener, Option<TlsAcceptor>)>,
     engine: Option<PathBuf>,
     is_engine_worker: bool,
@@ -101,8 +106,21 @@ pub async fn bind_activated(
             None => Ok(SocketFile::bind(path, None)?),
         })
         .await?;
-    let served: Vec<PathBuf> =
-        listeners.sockets.iter().map(|(_, file)| file.path().to_owned()).collect();
+    listeners.discovery = listeners.sockets.first().and_then(|(_, first)| {
+        let bound =
+            SocketFile::bind(&discovery_socket(first.path()), None).map_err(anyhow::Error::from);
+        bound
+            .inspect_err(
+                |error| warn!(error = %format!("{error:#}"), "no socket for the role discovery"),
+            )
+            .ok()
+    });
+    let served: Vec<PathBuf> = listeners
+        .sockets
+        .iter()
+        .chain(&listeners.discovery)
+        .map(|(_, file)| file.path().to_owned())
+        .collect();
     activated.reject_others(&served)?;
     let own: Vec<&Path> = served.iter().map(PathBuf::as_path).chain(activated.paths()).collect();
     listeners.engine = find_engine(&options.engine, &own)?;
@@ -161,12 +179,18 @@ pub async fn run(listeners: Listeners, path: impl Into<RequestPath>, shutdown: C
     let mut tasks = JoinSet::new();
     if let Some(engine) = listeners.engine.clone().filter(|_| !listeners.sockets.is_empty()) {
         let skep = listeners.sockets.iter().map(|(_, file)| file.path().to_owned()).collect();
-        tasks.spawn(socket_mounts::run(Sockets { engine, skep }, daemon.clone(), shutdown.clone()));
+        let discovery = listeners.discovery.as_ref().map(|(_, file)| file.path().to_owned());
+        tasks.spawn(socket_mounts::run(
+            Sockets { engine, skep, discovery },
+            daemon.clone(),
+            shutdown.clone(),
+        ));
     }
     let backend = path.backend(Entrance::DockerSocket).with_replica({
         let daemon = daemon.clone();
         move || replica(&daemon)
     });
+    let guard = |entrance| EngineGuard::local(path.daemon().clone(), entrance);
     let backend = backend.with_leading(move || match daemon.state() {
         State::Active(node) => {
             node.manager()?.leading_control().map(|control| control as Arc<dyn Control>)
@@ -174,10 +198,22 @@ pub async fn run(listeners: Listeners, path: impl Into<RequestPath>, shutdown: C
         _ => None,
     });
     let server = Server::new(backend, listeners.engine.as_deref());
+    let guarded =
+        |entrance: Entrance| server.with_entrance(entrance.clone()).with_guard(guard(entrance));
+    let for_users = port::attach(port::Servers { path: path.clone(), engine_api: server.clone() });
+    tasks.spawn(shutdown.clone().run_until_cancelled_owned(for_users).map(drop));
     let mut files = Vec::new();
+    if let Some((listener, file)) = listeners.discovery {
+        tasks.spawn(serve(guarded(Entrance::DiscoverySocket), listener, shutdown.clone()));
+        files.push(file);
+    }
     for (listener, file) in listeners.sockets {
         info!(socket = %file.path().display(), "serving Docker's Engine API");
-        tasks.spawn(serve(server.clone(), listener, shutdown.clone()));
+        tasks.spawn(serve(
+            server.clone().with_guard(guard(Entrance::DockerSocket)),
+            listener,
+            shutdown.clone(),
+        ));
         files.push(file);
     }
     if let Some(access) = listeners.engine_access {
@@ -188,14 +224,16 @@ pub async fn run(listeners: Listeners, path: impl Into<RequestPath>, shutdown: C
             info!(%addr, tls = tls.is_some(), "serving Docker's Engine API");
         }
         match tls {
-            None => tasks.spawn(serve(
-                server.with_entrance(Entrance::DockerTcp),
-                listener,
-                shutdown.clone(),
-            )),
+            None => tasks.spawn(serve(guarded(Entrance::DockerTcp), listener, shutdown.clone())),
             Some(tls) => {
                 let (server, listener) = (server.clone(), TlsListener::new(listener, tls));
-                let server = move |stream: &_| server.with_entrance(tls_entrance(stream));
+                let daemon = path.daemon().clone();
+                let server = move |stream: &_| {
+                    let entrance = tls_entrance(stream);
+                    server
+                        .with_entrance(entrance.clone())
+                        .with_guard(EngineGuard::local(daemon.clone(), entrance))
+                };
                 tasks.spawn(serve_per_connection(server, listener, shutdown.clone()))
             }
         };

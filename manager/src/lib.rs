@@ -10,7 +10,9 @@
 
 #![forbid(unsafe_code)]
 
+pub mod access;
 pub mod attachments;
+pub mod audit;
 pub mod authority;
 pub mod backup;
 pub mod config;
@@ -41,5 +43,6 @@ pub mod scheduling;
 pub mod socket_mounts;
 pub mod systemd;
 pub mod unused_options;
+mod users;
 pub mod watch;
 mod workloads;

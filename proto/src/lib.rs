@@ -24,6 +24,7 @@ pub mod network_status;
 pub mod pairing;
 mod redacted;
 pub mod role_constraint;
+pub mod roles;
 pub mod sticky;
 pub mod summary;
 

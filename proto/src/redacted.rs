@@ -44,6 +44,12 @@ redacted! {
     skep::UnlockRequest { ; unlock_key }
     skep::GetKeysResponse { ; worker_join_token, manager_join_token, unlock_key }
     skep::RestoreBackupRequest { options; content }
+    skep::UserAuthority { certificate, hosts; key }
+    skep::IdentityProvider { name, issuer, client_id; client_secret }
+    skep::CreateTokenResponse { credential; token }
+    skep::CreateCertificateResponse { certificate, credential; key }
+    skep::SignInRequest { provider, redirect_uri; id_token, code, code_verifier }
+    skep::SignInResponse { name; token }
 }
 
 #[cfg(test)]

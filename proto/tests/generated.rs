@@ -29,6 +29,7 @@ const SOURCES: &[&str] = &[
     "docker/swarmkit/v1/types.proto",
     "docker/swarmkit/v1/watch.proto",
     "raftpb/raftpb.proto",
+    "skep/v1/audit.proto",
     "skep/v1/backup.proto",
     "skep/v1/daemon.proto",
     "skep/v1/deployments.proto",
@@ -41,6 +42,7 @@ const SOURCES: &[&str] = &[
     "skep/v1/sessions.proto",
     "skep/v1/settings.proto",
     "skep/v1/summaries.proto",
+    "skep/v1/users.proto",
     "skep/v1/workloads.proto",
 ];
 
@@ -74,6 +76,12 @@ const SECRETS: &[&str] = &[
     ".skep.v1.UnlockRequest",
     ".skep.v1.GetKeysResponse",
     ".skep.v1.RestoreBackupRequest",
+    ".skep.v1.UserAuthority",
+    ".skep.v1.IdentityProvider",
+    ".skep.v1.CreateTokenResponse",
+    ".skep.v1.CreateCertificateResponse",
+    ".skep.v1.SignInRequest",
+    ".skep.v1.SignInResponse",
 ];
 
 /// Fields whose message many objects have in common: they hold it shared, see `shared.rs`.

@@ -12,6 +12,7 @@ mod prefixed;
 mod remote;
 mod socket_file;
 mod stats;
+mod users;
 mod worker;
 
 pub use admission::HANDSHAKES_MAX;
@@ -20,4 +21,5 @@ pub use control::{CONTROL_CONNECTIONS_MAX, ControlSocket};
 pub use remote::{ANONYMOUS_CONNECTIONS_MAX, CONNECTIONS_MAX, HANDSHAKE_TIMEOUT, RemoteListener};
 pub use socket_file::{BindError, SocketFile};
 pub use stats::{ListenerCounts, ListenerStats};
+pub use users::{USER_CONNECTIONS_MAX, UserPort};
 pub use worker::WORKER_STREAMS_MAX;

@@ -12,7 +12,7 @@ use std::{
 use futures::{FutureExt as _, future::BoxFuture};
 use http::{Request, Response};
 use rustls::server::Acceptor;
-use skep_ca::tcp_timeout;
+use skep_ca::{tcp_timeout, users::is_user_hello};
 use skep_host::net::{Listener, Stream};
 use tokio::{net::TcpStream, runtime::Handle, sync::Semaphore, task::JoinSet};
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
@@ -24,6 +24,7 @@ use super::{
     admission::{Admission, PLACE_WAIT_MAX, Place},
     connection,
     stats::{ListenerStats, OpenGuard},
+    users::{USER_CONNECTIONS_MAX, UserPort},
     worker,
 };
 use crate::{
@@ -52,6 +53,7 @@ pub struct RemoteListener {
     tls: Arc<dyn ServerTls>,
     stats: Arc<ListenerStats>,
     raft_runtime: Option<Handle>,
+    users: Option<Arc<dyn UserPort>>,
 }
 
 impl RemoteListener {
@@ -61,13 +63,19 @@ impl RemoteListener {
         if let Listener::Tcp(listener) = &listener {
             rustix::net::listen(listener, BACKLOG)?;
         }
-        Ok(Self { listener, tls, stats: Arc::default(), raft_runtime: None })
+        Ok(Self { listener, tls, stats: Arc::default(), raft_runtime: None, users: None })
     }
 
     /// Serves the connections that managers open with [`RaftDial`](crate::RaftDial) on this runtime.
     #[must_use]
     pub fn with_raft_runtime(self, runtime: Handle) -> Self {
         Self { raft_runtime: Some(runtime), ..self }
+    }
+
+    /// Also accepts users.
+    #[must_use]
+    pub fn with_users(self, users: Arc<dyn UserPort>) -> Self {
+        Self { users: Some(users), ..self }
     }
 
     /// The bound address.
@@ -94,6 +102,8 @@ impl RemoteListener {
         let limits = ConnectionLimits {
             admission: Arc::new(Admission::new()),
             anonymous: Arc::new(Semaphore::new(ANONYMOUS_CONNECTIONS_MAX)),
+            users: self.users,
+            user_connections: Arc::new(Semaphore::new(USER_CONNECTIONS_MAX)),
             tls: self.tls,
             raft_runtime: self.raft_runtime,
             stats: self.stats.clone(),
@@ -151,6 +161,8 @@ impl RemoteListener {
 struct ConnectionLimits {
     admission: Arc<Admission>,
     anonymous: Arc<Semaphore>,
+    users: Option<Arc<dyn UserPort>>,
+    user_connections: Arc<Semaphore>,
     tls: Arc<dyn ServerTls>,
     stats: Arc<ListenerStats>,
     raft_runtime: Option<Handle>,
@@ -161,6 +173,8 @@ struct Secured<'a> {
     stream: TlsStream<Stream>,
     place: Place<'a>,
     claims_raft: bool,
+    /// Set if the handshake was made with its configuration.
+    users: Option<&'a dyn UserPort>,
 }
 
 impl ConnectionLimits {
@@ -184,7 +198,17 @@ impl ConnectionLimits {
             stream = handshake => stream,
             () = stop.cancelled() => None,
         };
-        let Secured { mut stream, place, claims_raft } = stream?;
+        let Secured { mut stream, place, claims_raft, users } = stream?;
+        if let Some(users) = users {
+            let Ok(permit) = self.user_connections.clone().try_acquire_owned() else {
+                self.stats.turned_away.fetch_add(1, Relaxed);
+                tracing::debug!(%from, "connection closed: too many of users");
+                return None;
+            };
+            return Some(
+                users.serve(stream, from.ip().to_canonical(), stop).map(|()| drop(permit)).boxed(),
+            );
+        }
         let caller = match caller(&stream, from) {
             Ok(caller) => caller,
             Err(error) => {
@@ -233,7 +257,10 @@ impl ConnectionLimits {
         }
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream);
         let hello = self.in_time(from, hello).await?;
-        let Some(config) = self.tls.server_config() else {
+        let users = self.users.as_deref().filter(|_| is_user_hello(&hello.client_hello()));
+        let (users, for_users) =
+            users.and_then(|users| Some((users, users.server_config()?))).unzip();
+        let Some(config) = for_users.or_else(|| self.tls.server_config()) else {
             tracing::debug!(%from, "connection closed: this node has no certificate yet");
             return None;
         };
@@ -246,7 +273,7 @@ impl ConnectionLimits {
             return None;
         };
         let stream = self.in_time(from, hello.into_stream(config)).await?;
-        Some(Secured { stream, place, claims_raft })
+        Some(Secured { stream, place, claims_raft, users })
     }
 
     /// The result of one half of a handshake; `None` if it failed or timed out, which is counted.

@@ -41,7 +41,7 @@ use tonic::Status;
 pub use outbox::{OUTBOX_BYTES_MAX, OUTBOX_MESSAGES_MAX};
 pub use payloads::StockPayloads;
 pub use peer::{BACKOFF_MAX, SEND_TIMEOUT};
-pub use probe::{ManagerKind, PROBE_TIMEOUT, knows_learners, manager_kind, probe};
+pub use probe::{ManagerKind, PROBE_TIMEOUT, has_feature, knows_learners, manager_kind, probe};
 pub use refusal::{Refusal, RefusalReason};
 pub use reports::Reports;
 pub use swarmkit::SNAPSHOT_STALL;

@@ -37,10 +37,15 @@ pub async fn probe(pool: ChannelPool, addr: String) -> Result<(), ProbeError> {
 
 /// Whether the manager at `addr`, which need not be a member, knows learners. Safe to drop.
 pub async fn knows_learners(pool: &ChannelPool, addr: &str) -> Result<bool, ProbeError> {
+    has_feature(pool, addr, health::LEARNERS).await
+}
+
+/// Whether the health service of the manager at `addr` knows this name.
+pub async fn has_feature(pool: &ChannelPool, addr: &str, name: &str) -> Result<bool, ProbeError> {
     let failed =
         |what: String| ProbeError(format!("the manager at {addr} cannot be asked: {what}"));
     let channel = pool.get(addr).map_err(|error| failed(error.to_string()))?;
-    let request = HealthCheckRequest { service: health::LEARNERS.to_owned() };
+    let request = HealthCheckRequest { service: name.to_owned() };
     let mut client = HealthClient::new(channel);
     match tokio::time::timeout(PROBE_TIMEOUT, client.check(request)).await {
         Ok(Ok(answer)) => Ok(answer.into_inner().status() == ServingStatus::Serving),

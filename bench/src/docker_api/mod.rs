@@ -12,7 +12,13 @@ use anyhow::Context as _;
 
 use crate::{
     clusters::skepd_program,
-    scale::{Kind, cluster::Cluster, faults::Faults, load::Load, raise_open_files},
+    scale::{
+        Kind,
+        cluster::{Cluster, DISCOVERY},
+        faults::Faults,
+        load::Load,
+        raise_open_files,
+    },
 };
 use report::Report;
 
@@ -46,6 +52,9 @@ pub struct DockerApi {
     /// Number of rounds; the report shows medians
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
+    /// Also measure clusters with this many users and an audit log, as targets "audited" (root asks) and "discovery"
+    #[arg(long, value_name = "NUMBER")]
+    users: Option<u16>,
     /// Path of skepd [default: in the folder of this program]
     #[arg(long, value_name = "PROGRAM")]
     skepd: Option<PathBuf>,
@@ -64,12 +73,17 @@ impl DockerApi {
         raise_open_files();
         let mut measured = Vec::new();
         for round in 1..=self.rounds {
-            for name in self.target.names() {
+            let with_users = ["audited", DISCOVERY].iter().filter(|_| self.users.is_some());
+            for name in self.target.names().iter().chain(with_users) {
                 let cluster = match *name {
                     "docker" => Cluster::docker(self.managers).await?,
                     _ => {
                         let program = skepd_program(self.skepd.as_deref())?;
-                        Cluster::skep(&program, usize::from(self.managers)).await?
+                        let cluster = Cluster::skep(&program, usize::from(self.managers)).await?;
+                        match self.users.filter(|_| *name != "skep") {
+                            Some(users) => cluster.with_users(name, users).await?,
+                            None => cluster,
+                        }
                     }
                 };
                 let load = Load {

@@ -12,6 +12,9 @@ use crate::{
     target::Target,
 };
 
+/// The target whose clients of Docker's API have only the role `discovery`.
+pub const DISCOVERY: &str = "discovery";
+
 /// A cluster for one measurement. Dropping it stops what it started.
 pub struct Cluster {
     target: Target,
@@ -50,6 +53,13 @@ impl Cluster {
         Ok(self)
     }
 
+    /// Creates users, and gives the target this name.
+    pub async fn with_users(mut self, name: &str, count: u16) -> anyhow::Result<Cluster> {
+        crate::users::create(&self.target.sockets[0], count).await?;
+        self.target.name = name.to_owned();
+        Ok(self)
+    }
+
     /// Its control sockets and processes; the leader first.
     pub fn target(&self) -> &Target {
         &self.target
@@ -60,6 +70,9 @@ impl Cluster {
         match &self.started {
             Started::Docker(hosts) => hosts.hosts()[0].socket(),
             // Beside the control socket.
+            _ if self.target.name == DISCOVERY => {
+                self.target.sockets[0].with_file_name("docker-discovery.sock")
+            }
             _ => self.target.sockets[0].with_file_name("docker.sock"),
         }
     }

@@ -7,6 +7,7 @@ mod report;
 use std::{fs, path::PathBuf, time::Duration};
 
 use anyhow::Context as _;
+use skep_ca::users::UserToken;
 
 use crate::{
     clusters::{Via, skepd_programs, start_docker, start_skep},
@@ -20,6 +21,9 @@ use report::{Memory, Report};
 /// Duration of the load before the first round, to open connections and fill caches.
 const WARM_UP: Duration = Duration::from_millis(500);
 const WARM_UP_WRITERS: usize = 16;
+
+/// The target whose writers have the token of a user.
+const DEPLOYER: &str = "deployer";
 
 /// Measure creates per second, latency and CPU with concurrent writers.
 #[derive(Debug, clap::Args)]
@@ -36,6 +40,9 @@ pub struct Writes {
     /// Path of skepd; repeat it to compare programs in turn [default: in the folder of this program]
     #[arg(long, value_name = "PROGRAM")]
     skepd: Vec<PathBuf>,
+    /// Start another cluster with this many users and an audit log, as targets "audited" (root writes) and "deployer"
+    #[arg(long, value_name = "NUMBER", requires = "self_cluster")]
+    users: Option<u16>,
     /// Managers that the writers use, in clusters started by this command
     #[arg(long, default_value = "leader")]
     via: Via,
@@ -86,6 +93,17 @@ impl Writes {
                 targets.push(target);
             }
         }
+        let mut token = None;
+        if let Some((count, users)) = self.self_cluster.zip(self.users) {
+            let (cluster, target) =
+                start_skep(&skepd_programs(&self.skepd)?[0], count, self.via).await?;
+            token = Some(crate::users::create(&target.sockets[0], users).await?);
+            own.push(cluster);
+            targets.extend(
+                ["audited", DEPLOYER]
+                    .map(|name| Target { name: name.to_owned(), ..target.clone() }),
+            );
+        }
         if let Some(count) = self.docker_cluster {
             let (hosts, target) = start_docker(count, self.via).await?;
             docker = Some(hosts);
@@ -95,7 +113,7 @@ impl Writes {
             !targets.is_empty(),
             "nothing to measure: set --target, --self-cluster or --docker-cluster"
         );
-        let measured = self.measure(&targets).await?;
+        let measured = self.measure(&targets, token).await?;
         let report = Report {
             object: self.object,
             payload_bytes: self.payload,
@@ -117,11 +135,19 @@ impl Writes {
         }
     }
 
-    async fn measure(&self, targets: &[Target]) -> anyhow::Result<Vec<Measured>> {
+    async fn measure(
+        &self,
+        targets: &[Target],
+        token: Option<UserToken>,
+    ) -> anyhow::Result<Vec<Measured>> {
         let mut managers: Vec<Vec<Manager>> = Vec::new();
         for target in targets {
             let opened = open_all(&target.sockets, usize::from(self.connections)).await;
-            managers.push(opened.with_context(|| format!("target {}", target.name))?);
+            let mut opened = opened.with_context(|| format!("target {}", target.name))?;
+            for manager in opened.iter_mut().filter(|_| token.is_some()) {
+                manager.write_in_stack(token.clone().filter(|_| target.name == DEPLOYER));
+            }
+            managers.push(opened);
         }
         let load = |target, managers| Load {
             target,

@@ -1,6 +1,6 @@
 //! Looks up the names of objects at the daemon.
 
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use skep_proto::swarmkit::{Config, Network, Node, Secret, Service, list_tasks_request::Filters};
 use tokio::{runtime::Handle, time::timeout};
@@ -11,6 +11,7 @@ use crate::{
     name_arg::Kind,
     objects::{Selection, Stored},
     stack,
+    target::Choice,
     task::{self, name},
 };
 
@@ -23,8 +24,8 @@ pub type Found = BTreeMap<String, String>;
 /// Looks names up at a daemon.
 #[derive(Clone)]
 pub struct Lookup {
-    /// The daemon's control socket.
-    pub socket: PathBuf,
+    /// The daemon.
+    pub choice: Choice,
     /// The runtime of the program.
     pub runtime: Handle,
 }
@@ -33,7 +34,7 @@ impl Lookup {
     /// The names that begin with `typed`, or if there are none, the ids. Nothing without an answer in time.
     pub fn find(&self, kind: Kind, typed: &str) -> Found {
         let found = async {
-            let connection = Connection::open(&self.socket, LOOKUP_MAX).await.ok()?;
+            let connection = self.choice.clone().target().ok()?.open(LOOKUP_MAX).await.ok()?;
             ask(&connection, kind, typed).await.ok()
         };
         let found = self.runtime.block_on(async { timeout(LOOKUP_MAX, found).await });

@@ -6,7 +6,7 @@
 mod line;
 mod lookup;
 
-use std::{ffi::OsStr, path::PathBuf};
+use std::ffi::OsStr;
 
 use clap::{ArgAction, Command, ValueEnum};
 use clap_complete::{
@@ -21,6 +21,7 @@ use crate::{
     errors::Failure,
     name_arg::{Kind, NameArg},
     output::Output,
+    target::Choice,
 };
 
 /// Print a shell completion script
@@ -110,7 +111,7 @@ impl Complete {
 
 /// What could stand in the place of the last word.
 fn candidates(command: Command, words: Vec<String>, runtime: Handle) -> Vec<CompletionCandidate> {
-    let lookup = Lookup { socket: socket(&command, &words), runtime };
+    let lookup = Lookup { choice: choice(&command, &words), runtime };
     let mut command = with_names(command, None, &lookup);
     let last = words.len().saturating_sub(1);
     let asks_for_options = words.last().is_some_and(|word| word.starts_with('-'));
@@ -124,11 +125,10 @@ fn candidates(command: Command, words: Vec<String>, runtime: Handle) -> Vec<Comp
     found
 }
 
-/// The socket that the line names, else that of the environment, else the usual one.
-fn socket(command: &Command, words: &[String]) -> PathBuf {
+/// The daemon that the line names, else that of the environment, else the usual one.
+fn choice(command: &Command, words: &[String]) -> Choice {
     let unfinished = command.clone().ignore_errors(true).try_get_matches_from(words);
-    let named = unfinished.ok().and_then(|found| found.get_one::<PathBuf>("socket").cloned());
-    named.unwrap_or_default()
+    unfinished.map(|found| Choice::of(&found)).unwrap_or_default()
 }
 
 /// The same command line with a lookup behind each argument that is marked with [`NameArg`].

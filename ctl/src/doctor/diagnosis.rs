@@ -1,6 +1,6 @@
 //! Collects the findings: from the daemon if one answers, otherwise from the machine.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
 use skep_diagnosis::{Finding, Severity};
 use skep_proto::skep::{DiagnoseRequest, DiagnosisManager, GetStatusRequest, GetStatusResponse};
@@ -11,6 +11,7 @@ use crate::{
     connect::Connection,
     errors::{Failure, one_line},
     takeover::check::Machine,
+    target::Target,
 };
 
 /// What was found, and what it was found from.
@@ -27,13 +28,13 @@ pub struct Diagnosis {
 impl Diagnosis {
     /// Never fails: whatever keeps it from looking is a finding.
     pub async fn make(
-        socket: &Path,
+        target: &Target,
         timeout: Duration,
         machine: &Machine,
         request: DiagnoseRequest,
     ) -> Diagnosis {
         let asked = async {
-            let connection = Connection::open(socket, timeout).await?;
+            let connection = target.open(timeout).await?;
             let request = connection.request(GetStatusRequest {});
             let status = connection.daemon().get_status(request).await;
             let status = status.map_err(Failure::call("read the state of the daemon"))?;
@@ -41,6 +42,18 @@ impl Diagnosis {
         };
         let mut diagnosis = match asked.await {
             Ok((connection, status)) => of_daemon(&connection, status, request).await,
+            Err(failure) if target.socket().is_err() => {
+                let advice = "Check the address and the token, or run skep doctor on a manager.";
+                Diagnosis {
+                    findings: vec![Finding::new(
+                        "no-daemon",
+                        Severity::Problem,
+                        failure.to_string(),
+                        advice,
+                    )],
+                    ..Diagnosis::default()
+                }
+            }
             Err(failure) => without_daemon(&failure, machine).await,
         };
         diagnosis.findings.sort_by_key(|finding| finding.severity);

@@ -7,13 +7,15 @@ mod daemon_state;
 mod diagnosis;
 mod unit;
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
 use skep_diagnosis::Severity;
 use skep_proto::skep::DiagnoseRequest;
 
 pub use self::diagnosis::Diagnosis;
-use crate::{errors::Failure, findings::print, output::Format, takeover::check::Machine};
+use crate::{
+    errors::Failure, findings::print, output::Format, takeover::check::Machine, target::Target,
+};
 
 /// Check the daemon, the managers and the swarm for problems
 ///
@@ -29,10 +31,10 @@ pub struct Doctor {
 }
 
 impl Doctor {
-    /// Prints the findings, the worst first. `socket` is that of skepd, which need not run.
-    pub async fn run(self, socket: &Path, timeout: Duration) -> Result<(), Failure> {
+    /// Prints the findings, the worst first. The daemon need not run.
+    pub async fn run(self, target: &Target, timeout: Duration) -> Result<(), Failure> {
         let request = DiagnoseRequest::default();
-        let found = Diagnosis::make(socket, timeout, &self.machine, request).await.findings;
+        let found = Diagnosis::make(target, timeout, &self.machine, request).await.findings;
         print(&found, severity_word, self.format)?;
         match found.iter().filter(|finding| finding.is_problem()).count() {
             0 => Ok(()),

@@ -19,7 +19,7 @@ use crate::{
     errors::Failure,
     name_arg::NameArg,
     objects::Stored as _,
-    output::{Column, Format, ListOptions, column},
+    output::{Column, Format, ListOptions, column, without_empty_last},
     resolve::resolve,
     session::Session,
     shapes::{self, time},
@@ -32,6 +32,7 @@ const COLUMNS: &[Column] = &[
     column("Status", "STATUS"),
     column("Image", "IMAGE"),
     column("Changes", "CHANGES"),
+    column("Author", "AUTHOR"),
 ];
 
 /// List the last ten revisions of a service
@@ -65,7 +66,7 @@ impl History {
         let is_table = self.options.format == Format::Table;
         let row = |(at, revision)| row(revision, revisions.get(at + 1), is_table);
         let rows: Vec<Value> = revisions.iter().enumerate().map(row).collect();
-        session.output.list(COLUMNS, &rows, &self.options)
+        session.output.list(without_empty_last(COLUMNS, &rows), &rows, &self.options)
     }
 }
 
@@ -94,6 +95,7 @@ fn row(revision: &ServiceRevision, before: Option<&ServiceRevision>, is_table: b
         },
         "Image": if is_table { without_digest(&image).to_owned() } else { image },
         "Changes": changes,
+        "Author": revision.author,
     })
 }
 

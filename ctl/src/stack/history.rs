@@ -8,7 +8,7 @@ use super::{deployments, fallback};
 use crate::{
     errors::Failure,
     name_arg::NameArg,
-    output::{Column, ListOptions, column},
+    output::{Column, ListOptions, column, without_empty_last},
     session::Session,
     shapes::time,
 };
@@ -19,6 +19,7 @@ const COLUMNS: &[Column] = &[
     column("Status", "STATUS"),
     column("Services", "SERVICES"),
     column("Origin", "ORIGIN"),
+    column("Author", "AUTHOR"),
 ];
 
 /// List the last ten deployments of a stack
@@ -44,7 +45,7 @@ impl History {
         let tables = fallback::read::history(&session.connection, &self.stack).await?;
         let records = history::History::read(&tables, &self.stack)?.records;
         let rows: Vec<Value> = records.iter().map(|record| row(&record.deployment)).collect();
-        session.output.list(COLUMNS, &rows, &self.options)
+        session.output.list(without_empty_last(COLUMNS, &rows), &rows, &self.options)
     }
 }
 
@@ -56,5 +57,6 @@ fn row(deployment: &Deployment) -> Value {
         "Services": deployment.services,
         "Origin": deployment.origin,
         "Error": deployment.error,
+        "Author": deployment.author,
     })
 }

@@ -16,6 +16,7 @@ mod history;
 mod images;
 mod list;
 pub mod payloads;
+mod policy;
 mod remove;
 mod rollback;
 mod show;
@@ -32,11 +33,13 @@ use crate::{errors::Failure, session::Session};
 #[derive(Debug, Subcommand)]
 pub enum Command {
     Abort(canary::Abort),
+    Allow(policy::Allow),
     Cancel(status::Cancel),
     Config(config::Config),
     #[command(alias = "up")]
     Deploy(deploy::Deploy),
     Diff(rollback::Diff),
+    Disallow(policy::Disallow),
     History(history::History),
     #[command(alias = "list")]
     Ls(list::List),
@@ -53,6 +56,8 @@ pub enum Command {
 pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
     match command {
         Command::Abort(abort) => abort.run(session).await,
+        Command::Allow(allow) => allow.run(session).await,
+        Command::Disallow(disallow) => disallow.run(session).await,
         Command::Cancel(cancel) => cancel.run(session).await,
         Command::Config(config) => config.run(),
         Command::Deploy(deploy) => deploy.run(session).await,

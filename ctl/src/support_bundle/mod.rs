@@ -12,7 +12,7 @@ mod redact;
 mod scrub;
 
 use std::{
-    path::{Path, PathBuf},
+    path::PathBuf,
     time::{Duration, SystemTime},
 };
 
@@ -21,7 +21,6 @@ use skep_proto::skep::DiagnoseRequest;
 
 use self::{contents::Contents, redact::Redactor, scrub::Scrubber};
 use crate::{
-    connect::Connection,
     doctor::{Diagnosis, severity_word},
     errors::Failure,
     findings,
@@ -29,6 +28,7 @@ use crate::{
     output::Output,
     status,
     takeover::check::Machine,
+    target::Target,
 };
 
 /// The end of each manager's log. A manager keeps no more in memory.
@@ -52,9 +52,9 @@ pub struct SupportBundle {
 
 impl SupportBundle {
     /// Writes the file. It works without a daemon too.
-    pub async fn run(self, socket: &Path, timeout: Duration) -> Result<(), Failure> {
+    pub async fn run(self, target: &Target, timeout: Duration) -> Result<(), Failure> {
         let request = DiagnoseRequest { log_bytes_max: LOG_BYTES_MAX, metrics: true };
-        let diagnosis = Diagnosis::make(socket, timeout, &self.machine, request).await;
+        let diagnosis = Diagnosis::make(target, timeout, &self.machine, request).await;
         let mut contents = Contents::default();
         let mut redactor = Redactor::new(self.with_environment);
         add_findings(&mut contents, &diagnosis);
@@ -66,7 +66,7 @@ impl SupportBundle {
         let machine = own_message_json("DiagnosisMachine", &machine);
         contents.add_json("machine.json", "the machine where this was written", &machine);
         managers::add(&mut contents, &diagnosis.managers);
-        match Connection::open(socket, timeout).await {
+        match target.open(timeout).await {
             Ok(connection) => {
                 objects::add(&mut contents, &connection, &mut redactor).await;
                 events::add(&mut contents, &connection).await;

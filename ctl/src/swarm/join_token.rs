@@ -1,7 +1,10 @@
 //! `skep swarm join-token`.
 
 use clap::ValueEnum;
-use skep_proto::{skep::GetStatusRequest, swarmkit::KeyRotation};
+use skep_proto::{
+    skep::{GetKeysRequest, GetStatusRequest},
+    swarmkit::KeyRotation,
+};
 
 use crate::{
     cluster::{cluster, update_cluster},
@@ -52,7 +55,11 @@ impl JoinToken {
         let tokens = cluster.root_ca.and_then(|ca| ca.join_tokens);
         let missing =
             || Failure::Incomplete { doing: "read the join tokens".into(), missing: "join tokens" };
-        let tokens = tokens.ok_or_else(missing)?;
+        let Some(tokens) = tokens else {
+            // Other users than administrators get the cluster without them. This call says so.
+            let keys = connection.daemon().get_keys(connection.request(GetKeysRequest {})).await;
+            return Err(keys.err().map_or_else(missing, Failure::call("read the join tokens")));
+        };
         let token = if self.role == Role::Worker { tokens.worker } else { tokens.manager };
         if self.quiet {
             return output.line(token);

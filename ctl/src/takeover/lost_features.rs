@@ -14,7 +14,11 @@ pub fn lost_features(cluster: &Cluster, services: &[Service]) -> Vec<String> {
     let is_sticky = |service: &Service| {
         service.spec.as_ref().is_some_and(|spec| is_sticky_in(|| Some(cluster), spec))
     };
-    let features: [Feature<'_>; 7] = [
+    let features: [Feature<'_>; 8] = [
+        (
+            &|service| labels::has(service, labels::API_ROLE),
+            "get no answers on their Docker socket, and after a restart one with all rights",
+        ),
         (
             &is_sticky,
             "are not sticky, and a task may start without its data; first add a constraint on the node",

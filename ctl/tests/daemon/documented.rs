@@ -73,6 +73,11 @@ fn the_examples_in_stacks_work() {
     examples_hold("docs/stacks.md", &Daemon::with_workers(3));
 }
 
+#[test]
+fn the_examples_in_users_work() {
+    examples_hold("docs/users.md", &Daemon::with_workers(3));
+}
+
 fn help(command: &[String]) -> String {
     let output = Command::new(SKEP).args(command).arg("--help").env_clear().output().unwrap();
     assert!(output.status.success(), "skep {command:?} --help");
@@ -122,6 +127,7 @@ fn every_command_and_option_is_documented() {
         "takeover",
         "stacks",
         "dashboard",
+        "users",
     ];
     let pages = pages.map(|page| format!("docs/{page}.md"));
     let page: String = pages.iter().map(|page| document(page)).collect();
@@ -174,7 +180,7 @@ fn the_comparison_with_docker_is_correct() {
         .into_iter()
         .map(|(option, _)| option)
         .collect();
-    let global = ["--socket", "--timeout", "--help"].map(str::to_owned);
+    let global = ["--socket", "--address", "--context", "--timeout", "--help"].map(str::to_owned);
     for (page, command, options_min) in [
         ("docs/services.md", ["service", "create"], 60),
         ("docs/services.md", ["service", "update"], 60),

@@ -13,3 +13,4 @@ mod networks;
 mod skepd;
 mod stack;
 mod support_bundle;
+mod users;

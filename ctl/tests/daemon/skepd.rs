@@ -89,6 +89,7 @@ impl Daemon {
             .env_clear()
             .env("PATH", path)
             .env("SKEP_SOCKET", &self.socket)
+            .env("HOME", self.folder.path())
             .envs(skep_testkit::command::NO_IMAGE_LOOKUPS)
             .current_dir(self.folder.path())
             .stdin(Stdio::null())

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use serde::Serialize;
+use skep_client::channel::Channel;
 use skep_proto::skep::{
     DiagnoseRequest, DiagnosisFinding, DiagnosisSeverity, diagnosis_client::DiagnosisClient,
 };
 use tokio::time::{Instant, sleep, timeout};
-use tonic::transport::Channel;
 
 use super::{
     Live,
@@ -37,7 +37,7 @@ struct Row<'f> {
 pub async fn run(live: Live, channel: Channel) {
     let mut client = DiagnosisClient::new(channel);
     loop {
-        if live.published.receiver_count() == 0 {
+        if !live.has_browsers() {
             live.change(|tables| tables.remove(Kind::Finding, "all"));
             sleep(IDLE_INTERVAL).await;
             continue;

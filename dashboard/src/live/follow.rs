@@ -8,7 +8,7 @@ use std::{collections::HashSet, time::Duration};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use serde::Serialize;
-use skep_client::backend::Backend;
+use skep_client::{backend::Backend, channel::Channel};
 use skep_proto::{
     skep::{
         Deployment, TaskSummary, WatchSummariesRequest, WatchSummariesResponse,
@@ -21,7 +21,7 @@ use skep_proto::{
 };
 use skep_resources::Typed as _;
 use tokio::time::sleep;
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Code, Status};
 
 use super::{
     Live, deployment, machines, rows,

@@ -19,13 +19,12 @@ use std::{
 
 use bytes::Bytes;
 use futures::{Stream, stream};
-use skep_client::backend::Backend;
+use skep_client::{backend::Backend, channel::Channel};
 use tokio::{
     sync::{Notify, watch},
     task::JoinSet,
     time::{sleep, timeout},
 };
-use tonic::transport::Channel;
 
 use self::{
     history::{History, Position},
@@ -79,6 +78,11 @@ impl Live {
         tasks.spawn(findings::run(live.clone(), channel.clone()));
         tasks.spawn(poll::run(live.clone(), channel));
         live
+    }
+
+    /// Whether a browser is reading it.
+    pub fn has_browsers(&self) -> bool {
+        self.published.receiver_count() > 0
     }
 
     /// Changes rows; browsers get them with the next batch.

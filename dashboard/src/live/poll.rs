@@ -4,7 +4,7 @@
 use std::time::{Duration, SystemTime};
 
 use serde::Serialize;
-use skep_client::backend::Backend;
+use skep_client::{backend::Backend, channel::Channel};
 use skep_proto::{
     skep::{
         DaemonState, GetRaftStatusRequest, GetRaftStatusResponse, GetStatusRequest,
@@ -14,7 +14,7 @@ use skep_proto::{
     swarmkit::{ListNodesRequest, NodeRole, list_nodes_request::Filters},
 };
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
-use tonic::{Status, transport::Channel};
+use tonic::Status;
 
 use super::{
     Live, rows,

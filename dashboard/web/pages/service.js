@@ -11,6 +11,7 @@ import { h } from '../dom.js';
 import { isCurrent, isScheduled, replicas, serviceHealth } from '../health.js';
 import { facts, heading, labelList, linkTo, nothing, section, shares, status, when } from '../parts.js';
 import { path } from '../route.js';
+import { may } from '../session.js';
 import { swarm, tasksOfService } from '../swarm.js';
 import { count, table } from '../table.js';
 import { FAILED, REJECTED, RUNNING, bytes, capitalized, cpus } from '../words.js';
@@ -122,7 +123,7 @@ export function servicePage(id) {
     heading(
       service.name,
       status(health.level, `${health.text}, ${replicas(service)}`),
-      h('a.button', { href: path('logs', '', { service: id }) }, 'Logs'),
+      may('logs', service.stack) && h('a.button', { href: path('logs', '', { service: id }) }, 'Logs'),
       ...serviceActions(service).map((action) => actionButton(action)),
     ),
     versions(service, health),

@@ -4,6 +4,7 @@ import { h } from '../dom.js';
 import { isCurrent } from '../health.js';
 import { facts, heading, linkTo, nothing, when } from '../parts.js';
 import { path } from '../route.js';
+import { may } from '../session.js';
 import { swarm, tasksOfService } from '../swarm.js';
 import { section } from '../parts.js';
 import { table } from '../table.js';
@@ -19,7 +20,12 @@ export function taskPage(id) {
     (other) => other.id !== id && (task.slot ? other.slot === task.slot : other.node === task.node),
   );
   return [
-    heading(nameOf(task), taskState(task), h('a.button', { href: path('logs', '', { task: id }) }, 'Logs')),
+    heading(
+      nameOf(task),
+      taskState(task),
+      may('logs', swarm.tables.service.get(task.service)?.stack) &&
+        h('a.button', { href: path('logs', '', { task: id }) }, 'Logs'),
+    ),
     task.message && h('p.lead', null, task.message),
     isCurrent(task) && task.state !== RUNNING && explanation(id, `${task.state} ${task.message}`),
     facts([

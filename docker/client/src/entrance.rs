@@ -1,6 +1,6 @@
 //! How a call reached a daemon.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, net::IpAddr, sync::Arc};
 
 /// The first word of the dashboard's `user-agent`, by which a daemon tells it from other clients of the control socket.
 pub const DASHBOARD_USER_AGENT: &str = "skep-dashboard";
@@ -21,6 +21,12 @@ pub enum Entrance {
         /// The subject of the client's verified certificate, such as `CN=alice, O=ops`.
         subject: Arc<str>,
     },
+    /// The Engine API on the socket that has only the role `discovery`.
+    DiscoverySocket,
+    /// The Engine API on the manager's port.
+    DockerRemote(IpAddr),
+    /// A user's gRPC call on the manager's port.
+    Remote(IpAddr),
     /// The daemon itself.
     Daemon,
 }
@@ -34,8 +40,22 @@ impl Entrance {
             "docker-socket" => Entrance::DockerSocket,
             "docker-tcp" => Entrance::DockerTcp,
             "daemon" => Entrance::Daemon,
-            _ => Entrance::DockerTls { subject: text.strip_prefix("docker-tls:")?.into() },
+            "discovery-socket" => Entrance::DiscoverySocket,
+            _ => match text.split_once(':')? {
+                ("docker-tls", subject) => Entrance::DockerTls { subject: subject.into() },
+                ("docker-remote", addr) => Entrance::DockerRemote(addr.parse().ok()?),
+                ("remote", addr) => Entrance::Remote(addr.parse().ok()?),
+                _ => return None,
+            },
         })
+    }
+
+    /// The address of a client on the manager's port.
+    pub fn remote_addr(&self) -> Option<IpAddr> {
+        match self {
+            Entrance::DockerRemote(addr) | Entrance::Remote(addr) => Some(*addr),
+            _ => None,
+        }
     }
 }
 
@@ -47,6 +67,9 @@ impl fmt::Display for Entrance {
             Entrance::DockerSocket => f.write_str("docker-socket"),
             Entrance::DockerTcp => f.write_str("docker-tcp"),
             Entrance::DockerTls { subject } => write!(f, "docker-tls:{subject}"),
+            Entrance::DiscoverySocket => f.write_str("discovery-socket"),
+            Entrance::DockerRemote(addr) => write!(f, "docker-remote:{addr}"),
+            Entrance::Remote(addr) => write!(f, "remote:{addr}"),
             Entrance::Daemon => f.write_str("daemon"),
         }
     }

@@ -1,12 +1,16 @@
-//! Accepts HTTP connections, and ends them gracefully at shutdown. `tls` adds TLS to a listener.
+//! Accepts HTTP connections, and ends them gracefully at shutdown. `tls` adds TLS to a listener, and `throttle` limits
+//! failed sign-ins.
 
 #![forbid(unsafe_code)]
 
+pub mod throttle;
 pub mod tls;
 
 use std::{
+    any::Any,
     convert::Infallible,
     fmt::Display,
+    net::{IpAddr, SocketAddr},
     pin::{Pin, pin},
     time::Duration,
 };
@@ -25,15 +29,25 @@ pub const HEAD_TIMEOUT: Duration = Duration::from_secs(300);
 /// Timeout for requests in progress at shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The address of the client, if it has one. [`serve_with`] adds it to the extensions of requests.
+#[derive(Clone, Copy, Debug)]
+pub struct Peer(pub Option<IpAddr>);
+
 /// Serves HTTP/1 with `answer` until `shutdown`, and lets requests in progress end.
 pub async fn serve_with<A, F>(answer: A, listener: impl Listener, shutdown: CancellationToken)
 where
     A: Fn(Request) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Result<Response, Infallible>> + Send + 'static,
 {
-    accept(listener, &shutdown, |io| {
+    accept_from(listener, &shutdown, |io, addr| {
         let (answer, shutdown) = (answer.clone(), shutdown.clone());
-        let service = service_fn(move |request: Request<Incoming>| answer(request.map(Body::new)));
+        let peer = Peer(
+            (&addr as &dyn Any).downcast_ref::<SocketAddr>().map(|addr| addr.ip().to_canonical()),
+        );
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            request.extensions_mut().insert(peer);
+            answer(request.map(Body::new))
+        });
         let connection =
             http1_builder().serve_connection(TokioIo::new(io), service).with_upgrades();
         async move { until_shutdown(pin!(connection), |c| c.graceful_shutdown(), &shutdown).await }
@@ -42,10 +56,19 @@ where
 }
 
 /// Runs `serve` for each connection until `shutdown`, then waits for the connections to end.
-pub async fn accept<L, F, E>(
+pub async fn accept<L, F, E>(listener: L, shutdown: &CancellationToken, serve: impl Fn(L::Io) -> F)
+where
+    L: Listener,
+    F: Future<Output = Result<(), E>> + Send + 'static,
+    E: Display,
+{
+    accept_from(listener, shutdown, move |io, _| serve(io)).await;
+}
+
+async fn accept_from<L, F, E>(
     mut listener: L,
     shutdown: &CancellationToken,
-    serve: impl Fn(L::Io) -> F,
+    serve: impl Fn(L::Io, L::Addr) -> F,
 ) where
     L: Listener,
     F: Future<Output = Result<(), E>> + Send + 'static,
@@ -56,7 +79,7 @@ pub async fn accept<L, F, E>(
         while connections.try_join_next().is_some() {}
         let is_full = connections.len() >= CONNECTIONS_MAX;
         let connection = tokio::select! {
-            (io, _) = listener.accept(), if !is_full => serve(io),
+            (io, addr) = listener.accept(), if !is_full => serve(io, addr),
             _ = connections.join_next(), if is_full => continue,
             () = shutdown.cancelled() => break,
         };

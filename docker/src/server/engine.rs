@@ -11,7 +11,7 @@ use std::{
 use axum::{body::Body, extract::Request, response::Response};
 use http::{
     HeaderMap, HeaderValue, Method, StatusCode, Uri, Version,
-    header::{CONNECTION, CONTENT_TYPE, HOST, UPGRADE},
+    header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HOST, UPGRADE},
 };
 use http_body_util::{BodyExt as _, Limited};
 use hyper::{
@@ -20,6 +20,7 @@ use hyper::{
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Map, Value};
+use skep_client::identity::Identity;
 use tokio::{net::UnixStream, time::timeout};
 
 use super::{connection::Hijacked, error::ApiError, path, version::ApiVersion};
@@ -50,6 +51,12 @@ impl Engine {
 
     /// Forwards a request and returns the engine's response.
     pub async fn pass(&self, mut request: Request) -> Result<Response, ApiError> {
+        // A user's token is for this daemon. Other credentials may be for a plugin of the engine.
+        if request.headers().get(AUTHORIZATION).is_some_and(|value| {
+            Identity::of_authorization(value.as_bytes()) != Identity::Anonymous
+        }) {
+            request.headers_mut().remove(AUTHORIZATION);
+        }
         // A request without a version gets the engine's newest one.
         if let Some(&RequestedVersion(asked)) = request.extensions().get() {
             let version = timeout(RESPONSE_TIMEOUT, self.nearest_version(asked)).await;
@@ -65,6 +72,7 @@ impl Engine {
             request.headers_mut().insert(UPGRADE, HeaderValue::from_static("tcp"));
         }
         let mut response = self.send(request).await?;
+        response.extensions_mut().insert(FromEngine);
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             let hijacked = Hijacked(hyper::upgrade::on(&mut response));
             response.extensions_mut().insert(hijacked);
@@ -177,6 +185,10 @@ fn hijacks(request: &Request) -> bool {
         && request.version() < Version::HTTP_2
         && matches!(path[..], [.., "exec", _, "start"] | [.., "containers", _, "attach"])
 }
+
+/// Marks a response as the engine's.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FromEngine;
 
 /// The version that a client put before the path.
 #[derive(Clone, Copy, Debug)]

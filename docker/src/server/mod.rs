@@ -1,6 +1,6 @@
 //! The HTTP server: Docker's Engine API, answered by the services of a manager.
 //!
-//! A request passes `path` and `version`, which takes the API version off the path, and the router below. Handlers ask the
+//! A request passes `path` and `version`, which takes the API version off the path, the `guard`, and the router below. Handlers ask the
 //! manager behind the `Context`, and answer with shapes or an `error::ApiError`. What is not about the swarm goes to
 //! `local`, and from there to the `engine` of this machine if there is one.
 
@@ -11,6 +11,7 @@ pub mod engine;
 pub mod error;
 mod events;
 mod find;
+mod guard;
 mod headers;
 mod info;
 mod list;
@@ -23,6 +24,7 @@ mod nodes;
 mod parameters;
 mod path;
 mod payloads;
+pub mod permissions;
 mod pull;
 mod read_ahead;
 mod reply;
@@ -49,6 +51,8 @@ use axum::{
 use http::{StatusCode, header::LOCATION};
 use skep_client::entrance::Entrance;
 
+pub use connection::serve as serve_connection;
+pub use guard::{Admission, Guard};
 pub use serve::{serve, serve_per_connection};
 pub use skep_listener::{serve_with, tls};
 
@@ -75,6 +79,7 @@ impl Context {
 pub struct Server {
     context: Arc<Context>,
     router: Router,
+    guarded: Option<Arc<guard::Guarded>>,
 }
 
 impl Server {
@@ -84,7 +89,7 @@ impl Server {
         Server::of(Context { backend, engine, all_tasks: list::Permits::new() })
     }
 
-    /// The same server, with shared limits, whose calls to the backend have this entrance.
+    /// The same server, with shared limits and without its guard, whose calls to the backend have this entrance.
     #[must_use]
     pub fn with_entrance(&self, entrance: Entrance) -> Server {
         let context = Context::clone(&self.context);
@@ -109,7 +114,7 @@ impl Server {
             .method_not_allowed_fallback(local::answer)
             .fallback(local::answer)
             .with_state(Arc::clone(&context));
-        Server { context, router }
+        Server { context, router, guarded: None }
     }
 
     /// Handles one request. Errors become responses.
@@ -119,7 +124,7 @@ impl Server {
             moved => Ok(moved),
         });
         let mut response = match moved {
-            Ok(None) => stock_swarm::route(&self.context, self.router, request).await,
+            Ok(None) => self.route(request).await,
             Ok(Some(to)) => (StatusCode::MOVED_PERMANENTLY, [(LOCATION, to)]).into_response(),
             Err(error) => error.into_response(),
         };

@@ -12,7 +12,7 @@ use skep_store::{By, Tables};
 use tokio::time::Instant;
 
 use crate::{
-    Refused, Swarm, Write,
+    Author, Refused, Swarm, Write,
     cleanup::{Unused, removes_all_unused},
     content::name,
     history::{History, Packed, Record, configs, deployments, is_removed, is_unfinished},
@@ -45,6 +45,7 @@ pub struct Controller {
 struct Running {
     /// The number of the deployment, and when it was submitted.
     id: (u64, Option<Timestamp>),
+    author: Author,
     rollout: Rollout,
     stored_at: Instant,
 }
@@ -103,6 +104,11 @@ impl Controller {
         Ok(Some(writes))
     }
 
+    /// The author of the deployment that the last step was for.
+    pub fn author(&self) -> Author {
+        self.running.as_ref().map(|running| running.author.clone()).unwrap_or_default()
+    }
+
     /// Fails the running deployment, because managers have refused `write` for a reason that a retry does not change.
     pub fn refused(&mut self, write: &Write, why: &str) {
         if let Some(running) = &mut self.running {
@@ -127,6 +133,10 @@ impl Controller {
                 check_not_outdated(swarm.tables, deployment, &content)?;
                 Running {
                     id,
+                    author: Author {
+                        name: deployment.author.clone(),
+                        is_restricted: deployment.is_restricted,
+                    },
                     rollout: Rollout::new(swarm, deployment, &content, now)?,
                     stored_at: now,
                 }

@@ -38,11 +38,14 @@ pub const CRON_TIMEOUT: &str = "skep.cron.timeout";
 /// Whether due times are ignored.
 pub const CRON_SUSPEND: &str = "skep.cron.suspend";
 
+/// The role that a mounted Docker socket has.
+pub const API_ROLE: &str = "skep.api-role";
 /// The stack that a service belongs to.
 pub const STACK: &str = "com.docker.stack.namespace";
 
 /// All of Skep's labels of services. One that extends the name of another one by a dot has no effect without it.
-pub const ALL: [&str; 18] = [
+pub const ALL: [&str; 19] = [
+    API_ROLE,
     LOCAL_DATA,
     LOST_AFTER,
     MAX_UNAVAILABLE,
@@ -64,7 +67,7 @@ pub const ALL: [&str; 18] = [
 ];
 
 /// The labels that turn on what stock managers and older ones do not know.
-pub const FEATURES: [&str; 5] = [STICKY, DRAIN_DELAY, PROGRESS_DEADLINE, CANARY, CRON];
+pub const FEATURES: [&str; 6] = [STICKY, DRAIN_DELAY, PROGRESS_DEADLINE, CANARY, CRON, API_ROLE];
 
 /// A label with a wrong value.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+pub mod api_role;
 pub mod canary;
 pub mod cluster;
 pub mod cron;

@@ -2,6 +2,7 @@
 
 use skep_proto::{
     local_data::{local_data, spec_needs_local_data},
+    pairing::mounts_docker_socket,
     swarmkit::{ServiceSpec, service_spec::Mode, task_spec::Runtime},
 };
 
@@ -26,6 +27,7 @@ pub fn of_spec(spec: &ServiceSpec) -> Vec<String> {
     let mut warnings: Vec<String> = unknown_labels(spec).take(UNKNOWN_MAX).collect();
     warnings.extend(labels::ALL.into_iter().filter_map(|label| without_effect(spec, label)));
     warnings.extend(two_writers(spec));
+    warnings.extend(role_without_socket(spec));
     let is_single = matches!(spec.mode, Some(Mode::Replicated(mode)) if mode.replicas == 1);
     if is_single && !starts_first(spec) && drain_delay(spec).is_ok_and(|delay| delay.is_some()) {
         warnings.push(format!(
@@ -72,6 +74,16 @@ fn without_effect(spec: &ServiceSpec, label: &str) -> Option<String> {
     let Some(Runtime::Container(container)) = &spec.task.as_ref()?.runtime else { return None };
     container.labels.contains_key(label).then(|| {
         format!("label {label} has no effect on a container; set it on the service (deploy.labels in a Compose file)")
+    })
+}
+
+fn role_without_socket(spec: &ServiceSpec) -> Option<String> {
+    labels::text(spec, labels::API_ROLE)?;
+    (!spec.task.as_deref().is_some_and(mounts_docker_socket)).then(|| {
+        format!(
+            "label {} limits only a bind mount of /var/run/docker.sock, and the service has none",
+            labels::API_ROLE
+        )
     })
 }
 

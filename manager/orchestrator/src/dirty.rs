@@ -1,8 +1,12 @@
 //! Whether a task has to be replaced to match its service's spec.
 
-use skep_objects::task::{is_wanted, state};
+use skep_objects::{
+    api_role::is_limited,
+    task::{is_wanted, state},
+};
 use skep_proto::{
     interned::Interned,
+    pairing::mounts_docker_socket,
     swarmkit::{Node, Service, Task, TaskSpec, TaskState, task_spec::Runtime},
 };
 
@@ -19,6 +23,13 @@ pub(super) fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> b
     let spec = service.spec.as_ref();
     if let Some(endpoint) = &task.endpoint
         && endpoint.spec.as_ref() != spec.and_then(|spec| spec.endpoint.as_ref())
+    {
+        return true;
+    }
+    // The container has mounted another socket.
+    if task.spec.as_deref().is_some_and(mounts_docker_socket)
+        && is_limited(task.service_annotations.as_ref())
+            != is_limited(spec.and_then(|spec| spec.annotations.as_ref()))
     {
         return true;
     }

@@ -1,6 +1,8 @@
 //! The revisions of a service: the specs that it has had. A spec is stored in the transaction that replaces it, so a service
 //! that is never updated has none.
 
+use std::sync::Arc;
+
 use prost::Message as _;
 use skep_objects::{
     service::is_job,
@@ -36,6 +38,7 @@ pub const REVISION_BYTES_MAX: usize = 64 << 10;
 pub fn list(tables: &Tables, service: &Service, now: Timestamp) -> Vec<ServiceRevision> {
     let mut revisions = revision::list(tables, &service.id);
     revisions.push(current(tables, service, revisions.last(), now));
+    revisions.retain(|revision| revision.number > 0);
     revisions.reverse();
     for revision in &mut revisions {
         revision.spec = revision
@@ -102,6 +105,8 @@ fn current(
             .map_or(service.meta.and_then(|meta| meta.created_at), |last| last.replaced_at),
         replaced_at: None,
         has_worked: has_worked(tables, service, now.into()),
+        author: last.map(|last| last.replaced_by.clone()).unwrap_or_default(),
+        replaced_by: String::new(),
     }
 }
 
@@ -130,6 +135,33 @@ fn has_worked(tables: &Tables, service: &Service, now: UnixMicros) -> bool {
     let mut tasks =
         service.id.parse().into_iter().flat_map(|id| tables.find::<Task>(By::Service(id)));
     tasks.any(|task| works(task) && !is_dirty(service, task, node_of(task, tables)))
+}
+
+/// Makes a write of the service with this ID, which is empty for a new one, and records the author of the revision that it adds.
+pub fn with_author<E: From<StoreError>>(
+    tx: &mut Tx,
+    service_id: &str,
+    author: &str,
+    write: impl FnOnce(&mut Tx) -> Result<Arc<Service>, E>,
+) -> Result<Arc<Service>, E> {
+    if author.is_empty() {
+        return write(tx);
+    }
+    let last = |tables: &Tables| revision::list(tables, service_id).pop();
+    let before = last(tx).map(|revision| revision.number);
+    let service = write(tx)?;
+    let replaced = match service_id {
+        "" => Some(ServiceRevision {
+            service_id: service.id.clone(),
+            replaced_at: Some(tx.now()),
+            ..Default::default()
+        }),
+        _ => last(tx).filter(|revision| Some(revision.number) != before),
+    };
+    if let Some(replaced) = replaced {
+        skep_resources::save(tx, &ServiceRevision { replaced_by: author.to_owned(), ..replaced })?;
+    }
+    Ok(service)
 }
 
 /// Stores the spec of `old`, which `new` has replaced, unless they differ only in replicas, forced restarts or credentials.

@@ -7,7 +7,7 @@ use crate::Typed;
 impl Typed for Deployment {
     const KIND: &'static str = "skep.deployment";
     const MESSAGE: &'static str = "skep.v1.Deployment";
-    const VERSION: u32 = 1;
+    const VERSION: u32 = 2;
 
     fn key(&self) -> Vec<String> {
         key(&self.stack, self.number)

@@ -14,6 +14,7 @@ mod read;
 pub mod revision;
 pub mod settings;
 pub mod sticky;
+pub mod users;
 mod write;
 
 pub use read::{ReadError, changed, decode, get, list, select, stored};

@@ -8,7 +8,7 @@ use crate::Typed;
 impl Typed for ServiceRevision {
     const KIND: &'static str = "skep.revision";
     const MESSAGE: &'static str = "skep.v1.ServiceRevision";
-    const VERSION: u32 = 1;
+    const VERSION: u32 = 2;
 
     fn key(&self) -> Vec<String> {
         vec![self.service_id.clone(), self.number.to_string()]

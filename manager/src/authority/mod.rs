@@ -17,12 +17,13 @@ mod tests;
 use std::sync::Arc;
 
 use skep_ca::{Clock, SecurityConfig};
+use skep_listener::throttle::Throttle;
 use skep_proto::ids::ClusterId;
 use skep_store::Store;
 use tokio::sync::watch;
 
 pub use self::{ca_service::CaService, node_ca_service::NodeCaService};
-use crate::{control::CaChange, random::RandomSource};
+use crate::{access::failure_throttle, control::CaChange, random::RandomSource};
 
 /// The authority of one manager: its services answer on every manager, its loops run on the leader.
 #[derive(Clone)]
@@ -33,6 +34,7 @@ pub struct Authority {
     random: RandomSource,
     /// Whether the signing loop is running, here on the leader.
     signing: Arc<watch::Sender<bool>>,
+    wrong_tokens: Arc<Throttle>,
 }
 
 impl Authority {
@@ -43,7 +45,14 @@ impl Authority {
         clock: Clock,
         random: RandomSource,
     ) -> Authority {
-        Authority { store, security, clock, random, signing: Arc::new(watch::Sender::new(false)) }
+        Authority {
+            store,
+            security,
+            clock,
+            random,
+            signing: Arc::new(watch::Sender::new(false)),
+            wrong_tokens: Arc::new(failure_throttle()),
+        }
     }
 
     /// Signs pending requests while this manager leads. Never returns; safe to drop: the next leader continues.

@@ -59,7 +59,8 @@ impl NodeCa for NodeCaService {
         // Anybody may ask, as often as the network allows. So those without proof are refused first and at once: the
         // transaction holds up the cluster's writes.
         if let Some(cluster) = cluster::get(&store.view()) {
-            certificate_request(&caller, &request, cluster)?;
+            certificate_request(&caller, &request, cluster)
+                .map_err(|refused| self.refusal(&caller, refused))?;
         }
         verify_key(&request)?;
         let issued = store.update(|tx| {
@@ -122,6 +123,22 @@ impl NodeCa for NodeCaService {
 }
 
 impl NodeCaService {
+    /// Counts a wrong token. A right one is never throttled: it cannot be guessed, and many nodes may share an address.
+    fn refusal(&self, caller: &Caller, refused: Refused) -> Status {
+        let (throttle, now) =
+            (&self.authority.wrong_tokens, tokio::time::Instant::now().into_std());
+        if refused == Refused::Token {
+            if throttle.is_throttled(caller.remote_ip(), now) {
+                return Status::resource_exhausted(format!(
+                    "{refused}; too many wrong tokens came from this address"
+                ));
+            }
+            throttle.count(caller.remote_ip(), now);
+            tracing::info!(from = &*caller.remote_addr, "refused a join with a wrong token");
+        }
+        refused.into()
+    }
+
     /// Waits for the signing loop to start. The texts are SwarmKit's.
     async fn signer_runs(&self) -> Result<(), Status> {
         let mut signing = self.authority.signing.subscribe();

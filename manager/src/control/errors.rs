@@ -40,6 +40,9 @@ pub enum ControlError {
     /// The caller may not do this.
     #[error("{0}")]
     Denied(String),
+    /// The user may not do this.
+    #[error(transparent)]
+    Access(#[from] skep_access::Refusal),
     /// A member that should be there is not.
     #[error("{0}")]
     Absent(String),
@@ -91,6 +94,7 @@ impl ControlError {
             ControlError::NotFound { .. } | ControlError::Absent(_) => Code::NotFound,
             ControlError::Exists { .. } => Code::AlreadyExists,
             ControlError::Denied(_) => Code::PermissionDenied,
+            ControlError::Access(refusal) => Status::from(refusal.clone()).code(),
             ControlError::Precondition(_) => Code::FailedPrecondition,
             // Peers know a stale version by its text; its code is what an error without one gets.
             ControlError::Store(StoreError::OutOfSequence { .. }) => Code::Unknown,

@@ -43,7 +43,10 @@ pub use ca_change::{CaChange, CaChangeError};
 use errors::ControlError;
 pub(crate) use service::{prospective, status as service_status};
 
-use crate::{query::QueryPool, request_path::Origin};
+use crate::{
+    query::QueryPool,
+    request_path::{Author, Origin},
+};
 
 /// Maximum concurrent queries that visit many objects, as in the other services.
 const QUERIES_MAX: usize = 2;
@@ -57,6 +60,7 @@ pub struct ControlService {
     shared: Arc<Shared>,
     /// Who made the call, in the clone that its handler gets.
     origin: Option<Origin>,
+    author: Author,
 }
 
 /// Shared as a whole, because each request clones the service.
@@ -81,18 +85,22 @@ impl ControlService {
     ) -> ControlService {
         let queries = QueryPool::new(store.clone(), group.clone(), QUERIES_MAX);
         let shared = Shared { store, group, ca, rng: Arc::new(Mutex::new(Box::new(rng))), queries };
-        ControlService { shared: Arc::new(shared), origin: None }
+        ControlService { shared: Arc::new(shared), origin: None, author: Author::default() }
     }
 
     /// The same service without read barriers. It reads on any manager and without a quorum, but may miss recent writes.
     pub fn stale(&self) -> ControlService {
         let shared = Shared { queries: self.shared.queries.stale(), ..Shared::clone(&self.shared) };
-        ControlService { shared: Arc::new(shared), origin: self.origin.clone() }
+        ControlService { shared: Arc::new(shared), ..self.clone() }
     }
 
     /// The service for the handler of one request.
     fn for_request<T>(&self, request: &Request<T>) -> ControlService {
-        ControlService { shared: self.shared.clone(), origin: Origin::of(request) }
+        ControlService {
+            shared: self.shared.clone(),
+            origin: Origin::of(request),
+            author: Author::of(request),
+        }
     }
 
     /// A view that holds every write acknowledged before the call.
@@ -129,6 +137,19 @@ impl ControlService {
         let result = self.shared.store.update(transaction).await?;
         tracing::debug!(origin = self.origin.as_ref().map(Origin::to_string), "write committed");
         Ok(result)
+    }
+
+    /// Runs one transaction, if the user may make the request on the state that it changes.
+    async fn write_checked<R>(
+        &self,
+        request: &impl skep_access::Request,
+        transaction: impl FnOnce(&mut Tx) -> Result<R, ControlError>,
+    ) -> Result<R, ControlError> {
+        self.write(|tx| {
+            self.author.check(tx, request)?;
+            transaction(tx)
+        })
+        .await
     }
 
     /// An id for a new object.

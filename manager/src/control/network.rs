@@ -79,7 +79,7 @@ pub(super) async fn create(
 ) -> Result<CreateNetworkResponse, ControlError> {
     let network = new(control.new_id(), &request.spec)?;
     let network = control
-        .write(|tx| {
+        .write_checked(&request, |tx| {
             fits(tx, &network)?;
             Ok(tx.create(network)?)
         })
@@ -113,7 +113,7 @@ pub(super) async fn remove(
     control: &ControlService,
     request: RemoveNetworkRequest,
 ) -> Result<RemoveNetworkResponse, ControlError> {
-    control.write(|tx| delete(tx, &request.network_id, &request.name)).await?;
+    control.write_checked(&request, |tx| delete(tx, &request.network_id, &request.name)).await?;
     Ok(RemoveNetworkResponse {})
 }
 

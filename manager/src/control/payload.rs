@@ -202,7 +202,7 @@ macro_rules! rpcs {
                 request: swarmkit::$Create,
             ) -> Result<swarmkit::$Created, ControlError> {
                 let new: $Kind = super::new(control.new_id(), &request.spec)?;
-                let created = control.write(|tx| Ok(tx.create(new)?)).await?;
+                let created = control.write_checked(&request, |tx| Ok(tx.create(new)?)).await?;
                 Ok(swarmkit::$Created { $one: Some($Kind::clone(&created).redacted()) })
             }
 
@@ -212,7 +212,9 @@ macro_rules! rpcs {
             ) -> Result<swarmkit::$Updated, ControlError> {
                 let (id, version, spec) = (&request.$id, request.$version, &request.spec);
                 let updated = control
-                    .write(|tx| super::update_labels::<$Kind>(tx, id, version, spec))
+                    .write_checked(&request, |tx| {
+                        super::update_labels::<$Kind>(tx, id, version, spec)
+                    })
                     .await?;
                 Ok(swarmkit::$Updated { $one: Some($Kind::clone(&updated).redacted()) })
             }
@@ -221,7 +223,9 @@ macro_rules! rpcs {
                 control: &ControlService,
                 request: swarmkit::$Remove,
             ) -> Result<swarmkit::$Removed, ControlError> {
-                control.write(|tx| super::remove::<$Kind>(tx, &request.$id)).await?;
+                control
+                    .write_checked(&request, |tx| super::remove::<$Kind>(tx, &request.$id))
+                    .await?;
                 Ok(swarmkit::$Removed {})
             }
         }

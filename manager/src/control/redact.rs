@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use skep_objects::cluster::{DEFAULT_ADDRESS_POOL, DEFAULT_DATA_PATH_PORT, DEFAULT_SUBNET_SIZE};
-use skep_proto::swarmkit::{CaConfig, Cluster, ClusterSpec, RootCa, RootRotation, Secret};
+use skep_proto::swarmkit::{
+    CaConfig, Cluster, ClusterSpec, Resource, RootCa, RootRotation, Secret,
+};
 
 /// A secret without its data.
 pub(crate) fn secret(mut secret: Secret) -> Secret {
@@ -10,6 +12,12 @@ pub(crate) fn secret(mut secret: Secret) -> Secret {
         spec.data = Bytes::new();
     }
     secret
+}
+
+/// A resource without its payload, if that has keys or the digests of credentials.
+pub(crate) fn resource(mut resource: Resource) -> Resource {
+    resource.payload.take_if(|_| skep_resources::users::is_confidential(&resource.kind));
+    resource
 }
 
 /// A cluster built anew from what is public, so that a field that is added one day does not leak. Defaults are filled in.

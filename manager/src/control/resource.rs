@@ -15,7 +15,7 @@ use super::{
     ControlService, at_version,
     errors::ControlError,
     filters::{common_filter, own_labels},
-    id_of, validate, wanted,
+    id_of, redact, validate, wanted,
 };
 
 /// One resource.
@@ -24,7 +24,7 @@ pub(super) async fn get(
     request: GetResourceRequest,
 ) -> Result<GetResourceResponse, ControlError> {
     let view = control.read().await?;
-    let resource = Resource::clone(wanted(&view, &request.resource_id)?);
+    let resource = redact::resource(Resource::clone(wanted(&view, &request.resource_id)?));
     Ok(GetResourceResponse { resource: Some(resource) })
 }
 
@@ -38,7 +38,11 @@ pub(super) async fn list(
         let filter = common_filter!(request.filters)?;
         let kind = request.filters.as_ref().map_or("", |filters| &filters.kind);
         let admits = |resource: &Resource| kind.is_empty() || resource.kind == kind;
-        Ok(filter.list::<Resource>(tables, own_labels, admits))
+        Ok(filter
+            .list::<Resource>(tables, own_labels, admits)
+            .into_iter()
+            .map(redact::resource)
+            .collect())
     };
     let resources = control.query(visits, found).await?;
     Ok(resources.map(|resources| ListResourcesResponse { resources }))

@@ -121,7 +121,7 @@ pub(super) async fn remove(
     request: RemoveTaskRequest,
 ) -> Result<RemoveTaskResponse, ControlError> {
     control
-        .write(|tx| {
+        .write_checked(&request, |tx| {
             let id: TaskId = id_of(&**wanted::<Task>(tx, &request.task_id)?)?;
             Ok(tx.remove::<Task>(&id)?)
         })

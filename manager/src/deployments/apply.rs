@@ -1,15 +1,18 @@
 //! Makes the writes of deployments, many in a transaction, with the functions of the Control service.
 
+use std::sync::Arc;
+
 use rand::rngs::StdRng;
+use skep_access::spec::Checker;
 use skep_deployer::{
-    Write,
+    Author, Write,
     payload::{Kind, Payload, StoredPayload},
 };
 use skep_objects::cron::is_scheduled;
-use skep_orchestrator::revisions::REVISION_BYTES_MAX;
+use skep_orchestrator::revisions::{REVISION_BYTES_MAX, with_author};
 use skep_proto::{
     ids::Id,
-    swarmkit::{Config, Secret, Service},
+    swarmkit::{Config, Secret, Service, ServiceSpec},
 };
 use skep_store::{BATCH_CHANGES_MAX, PROPOSAL_BYTES_MAX, StoreError, Tables, Tx};
 
@@ -18,6 +21,36 @@ use crate::control::{errors::ControlError, network, payload, service, validate, 
 
 /// Room in a transaction for what a write adds to the bytes that it names: IDs, times, ports and an extension.
 const OVERHEAD_BYTES: usize = 64 << 10;
+
+/// The changes of one write: a service, a revision that it adds and one that it removes, a canary, and their extensions.
+const WRITE_CHANGES_MAX: usize = 8;
+
+/// For whom writes are made; by default for the manager itself.
+#[derive(Default)]
+pub(super) struct Writer<'w> {
+    pub stack: &'w str,
+    pub author: Author,
+}
+
+/// Stores a valid spec.
+type SpecWrite<'s> = &'s dyn Fn(&mut Tx, &ServiceSpec) -> Result<Arc<Service>, ControlError>;
+
+impl Writer<'_> {
+    /// Names get their IDs only now, and the policy may have changed since the plan.
+    fn write_spec(
+        &self,
+        tx: &mut Tx,
+        seen: Option<&Service>,
+        spec: &ServiceSpec,
+        write: SpecWrite<'_>,
+    ) -> Result<(), ControlError> {
+        if self.author.is_restricted {
+            Checker::new(tx, self.stack).service(seen.and_then(|seen| seen.spec.as_ref()), spec)?;
+        }
+        let write = |tx: &mut Tx| write(tx, validate::service_spec(&Some(spec.clone()))?);
+        with_author(tx, seen.map_or("", |seen| &seen.id), &self.author.name, write).map(drop)
+    }
+}
 
 /// A write that was not made. Those before it were, unless the store has refused their transaction.
 pub(super) struct Failed<'w> {
@@ -39,13 +72,17 @@ impl Failed<'_> {
 
 impl Deployer {
     /// Makes the writes in order, until one fails.
-    pub(super) async fn apply<'w>(&self, mut writes: &'w [Write]) -> Result<(), Failed<'w>> {
+    pub(super) async fn apply<'w>(
+        &self,
+        mut writes: &'w [Write],
+        writer: &Writer<'_>,
+    ) -> Result<(), Failed<'w>> {
         let mut rng = self.fork_rng();
         while let Some(first) = writes.first() {
             // An aborted transaction would make the allocator rebuild its cache, so a failure is its result.
             let made = self
                 .store
-                .update(|tx| Ok::<_, ControlError>(apply_some(tx, writes, &mut rng)))
+                .update(|tx| Ok::<_, ControlError>(apply_some(tx, writes, writer, &mut rng)))
                 .await;
             writes =
                 &writes[made.map_err(|error| Failed { write: first, error: error.into() })??..];
@@ -55,14 +92,19 @@ impl Deployer {
 }
 
 /// Makes as many writes as fit into the transaction, and returns their number.
-fn apply_some<'w>(tx: &mut Tx, writes: &'w [Write], rng: &mut StdRng) -> Result<usize, Failed<'w>> {
+fn apply_some<'w>(
+    tx: &mut Tx,
+    writes: &'w [Write],
+    writer: &Writer<'_>,
+    rng: &mut StdRng,
+) -> Result<usize, Failed<'w>> {
     for (made, write) in writes.iter().enumerate() {
-        let is_full = tx.changes() + 2 > BATCH_CHANGES_MAX
+        let is_full = tx.changes() + WRITE_CHANGES_MAX > BATCH_CHANGES_MAX
             || tx.bytes() + size(write) + OVERHEAD_BYTES > PROPOSAL_BYTES_MAX;
         if made > 0 && is_full {
             return Ok(made);
         }
-        apply_one(tx, write, rng).map_err(|error| Failed { write, error })?;
+        apply_one(tx, write, writer, rng).map_err(|error| Failed { write, error })?;
     }
     Ok(writes.len())
 }
@@ -91,7 +133,12 @@ fn size(write: &Write) -> usize {
     }
 }
 
-fn apply_one(tx: &mut Tx, write: &Write, rng: &mut StdRng) -> Result<(), ControlError> {
+fn apply_one(
+    tx: &mut Tx,
+    write: &Write,
+    writer: &Writer<'_>,
+    rng: &mut StdRng,
+) -> Result<(), ControlError> {
     let mut id = || Id::random(rng).to_string();
     match write {
         Write::CreateNetwork(spec) => {
@@ -120,22 +167,23 @@ fn apply_one(tx: &mut Tx, write: &Write, rng: &mut StdRng) -> Result<(), Control
             Kind::Config => payload::remove::<Config>(tx, &old.id)?,
         },
         Write::CreateService(spec) => {
-            drop(service::insert(tx, id(), validate::service_spec(&Some(spec.clone()))?)?)
+            let id = id();
+            writer.write_spec(tx, None, spec, &|tx, spec| service::insert(tx, id.clone(), spec))?
         }
-        Write::UpdateService(seen, spec) => drop(service::replace(
-            tx,
-            unchanged(tx, seen)?,
-            validate::service_spec(&Some(spec.clone()))?,
-        )?),
-        Write::RevertService(seen, spec) => drop(service::revert(
-            tx,
-            unchanged(tx, seen)?,
-            validate::service_spec(&Some(spec.clone()))?,
-        )?),
+        Write::UpdateService(seen, spec) => {
+            writer.write_spec(tx, Some(seen), spec, &|tx, spec| {
+                service::replace(tx, unchanged(tx, seen)?, spec)
+            })?
+        }
+        Write::RevertService(seen, spec) => {
+            writer.write_spec(tx, Some(seen), spec, &|tx, spec| {
+                service::revert(tx, unchanged(tx, seen)?, spec)
+            })?
+        }
         Write::RemoveService(old) => service::delete(tx, &old.id)?,
         Write::Resource(write) => write.apply(tx)?,
         Write::Optional(write) => {
-            if let Err(error) = apply_one(tx, write, rng) {
+            if let Err(error) = apply_one(tx, write, writer, rng) {
                 tracing::debug!(%error, "a deployment could not {}", write.describe());
             }
         }

@@ -14,7 +14,7 @@ use skep_store::{Action, Commit, Event, Kind, Lagged, Select, Selector, Watcher}
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
-use super::{Deployer, with_swarm};
+use super::{Deployer, apply::Writer, with_swarm};
 
 /// How often running deployments look at their services. It is cheaper than following each change of a task.
 const STEP_INTERVAL: Duration = Duration::from_millis(25);
@@ -69,7 +69,7 @@ impl Deployer {
 
     /// For writes that the next deployment or the next leader repeats.
     async fn apply_or_log(&self, writes: &[Write]) {
-        if let Err(failed) = self.apply(writes).await {
+        if let Err(failed) = self.apply(writes, &Writer::default()).await {
             debug!(error = %failed.error, "updating the history of a stack failed");
         }
     }
@@ -112,7 +112,7 @@ impl Deployer {
                 return false;
             }
         };
-        match self.apply(&writes).await {
+        match self.apply(&writes, &Writer { stack, author: controller.author() }).await {
             Ok(()) => {}
             Err(failed) if failed.is_transient() => {
                 debug!(stack, error = %failed.error, "a write of a deployment failed; retrying")

@@ -17,11 +17,14 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 use zeroize::Zeroizing;
 
-use super::{Deployer, validate, with_swarm};
-use crate::{control::errors::ControlError, request_path::Origin};
+use super::{Deployer, apply::Writer, validate, with_swarm};
+use crate::{
+    control::errors::ControlError,
+    request_path::{Author, Origin},
+};
 
 /// The largest request: the content of a stack, and as much for its secrets and configs.
-const REQUEST_BYTES_MAX: usize = 2 * CONTENT_BYTES_MAX;
+pub(crate) const REQUEST_BYTES_MAX: usize = 2 * CONTENT_BYTES_MAX;
 /// How long a client waits for a change before it asks again. So it notices a leader that does not run deployments.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -57,28 +60,42 @@ impl DeploymentsService {
 
 impl Deployer {
     /// Plans and validates a request. That can take seconds, for the digests of new secrets.
-    pub(super) async fn plan(&self, request: DeploymentRequest) -> Result<Plan, Status> {
+    pub(super) async fn plan(
+        &self,
+        author: Author,
+        request: DeploymentRequest,
+    ) -> Result<Plan, Status> {
         let (view, now, mut rng) = (self.store.view(), self.now(), self.fork_rng());
         let planning = skep_host::spawn_blocking(move || {
-            let plan =
-                with_swarm(&view, |swarm| skep_deployer::plan(swarm, request, now, &mut rng))?;
-            validate::plan(&view, &plan).map(|()| plan)
+            let is_restricted = author
+                .if_restricted(&view, now, |scope| skep_access::Request::check(&request, scope))?
+                .is_some();
+            let (stack, author) = (
+                request.stack.clone(),
+                skep_deployer::Author { name: author.name().to_owned(), is_restricted },
+            );
+            let plan = with_swarm(&view, |swarm| {
+                skep_deployer::plan_for(author, swarm, request, now, &mut rng)
+            })
+            .map_err(refused)?;
+            if is_restricted {
+                validate::allowed(&view, &stack, &plan)?;
+            }
+            validate::plan(&view, &plan).map(|()| plan).map_err(refused)
         });
-        planning
-            .await
-            .map_err(|error| Status::internal(format!("planning failed: {error}")))?
-            .map_err(refused)
+        planning.await.map_err(|error| Status::internal(format!("planning failed: {error}")))?
     }
 
     /// Queues a deployment.
     pub(super) async fn submit(
         &self,
+        author: Author,
         request: DeploymentRequest,
     ) -> Result<DeploymentPlan, Status> {
         let _lock = self.writing.lock().await;
         let stale = skep_deployer::remove_stale(&self.store.view(), &request.stack);
         self.write(&stale.map_err(refused)?).await?;
-        let Plan { mut changes, writes, .. } = self.plan(request).await?;
+        let Plan { mut changes, writes, .. } = self.plan(author, request).await?;
         self.write(&writes).await?;
         for service in &mut changes.services {
             (service.old, service.new) = (None, None);
@@ -95,7 +112,7 @@ impl Deployer {
     }
 
     async fn write(&self, writes: &[Write]) -> Result<(), Status> {
-        self.apply(writes).await.map_err(|failed| {
+        self.apply(writes, &Writer::default()).await.map_err(|failed| {
             let text = format!("cannot {}: {}", failed.write.describe(), failed.error);
             if failed.is_transient() { Status::aborted(text) } else { refused(Refused(text)) }
         })
@@ -108,9 +125,9 @@ impl Deployments for DeploymentsService {
         &self,
         request: Request<Streaming<DeploymentRequestPart>>,
     ) -> Result<Response<DeploymentPlan>, Status> {
-        let request = receive(request.into_inner()).await?;
+        let (author, request) = (Author::of(&request), receive(request.into_inner()).await?);
         self.group.read_barrier().await.map_err(ControlError::from)?;
-        Ok(Response::new(self.deployer.plan(request).await?.changes))
+        Ok(Response::new(self.deployer.plan(author, request).await?.changes))
     }
 
     async fn submit_deployment(
@@ -118,11 +135,11 @@ impl Deployments for DeploymentsService {
         request: Request<Streaming<DeploymentRequestPart>>,
     ) -> Result<Response<DeploymentPlan>, Status> {
         self.check_leader(&request)?;
-        let request = receive(request.into_inner()).await?;
+        let (author, request) = (Author::of(&request), receive(request.into_inner()).await?);
         self.group.read_barrier().await.map_err(ControlError::from)?;
         // Once the request is complete, a client that goes away does not leave it half written.
         let deployer = self.deployer.clone();
-        let submitted = tokio::spawn(async move { deployer.submit(request).await }).await;
+        let submitted = tokio::spawn(async move { deployer.submit(author, request).await }).await;
         submitted.map_err(|error| Status::unavailable(error.to_string()))?.map(Response::new)
     }
 

@@ -1,12 +1,13 @@
 //! Checks everything that a plan creates or updates by the rules of the Control service, before anything is written.
 
+use skep_access::spec::Checker;
 use skep_deployer::{
     Plan, Refused, Write,
     payload::{Kind, Payload},
     references::{by_id, without_missing},
 };
-use skep_proto::swarmkit::ServiceSpec;
-use skep_store::Tables;
+use skep_proto::swarmkit::{Service, ServiceSpec};
+use skep_store::{By, Tables};
 
 use crate::control::{errors::ControlError, network, service, validate};
 
@@ -29,6 +30,19 @@ pub(super) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
             .map_err(|why| Refused(format!("service {}: {why}", change.name)))?;
     }
     Ok(())
+}
+
+/// Checks the services that a plan creates or changes by the policy of the stack. The transactions that write them do so again.
+pub(super) fn allowed(tables: &Tables, stack: &str, plan: &Plan) -> Result<(), ControlError> {
+    let mut specs = Vec::new();
+    for change in &plan.changes.services {
+        let Some(spec) = &change.new else { continue };
+        let spec =
+            plan.with_ids(tables, spec).map_err(|Refused(why)| ControlError::argument(why))?;
+        let old = tables.find_one::<Service>(By::Name(change.name.clone()));
+        specs.push((old.and_then(|old| old.spec.as_ref()), spec));
+    }
+    Ok(Checker::new(tables, stack).services(specs.iter().map(|(old, spec)| (*old, spec)))?)
 }
 
 fn new_payload(payload: &Payload) -> Result<(), ControlError> {

@@ -10,6 +10,7 @@
 //! <state>/certificates/   root, certificate, key (see skep-ca)
 //! <state>/restoring/      there while a swarm is restored from a backup (see restore)
 //! <state>/raft/           log and snapshots of a manager (see skep-raft)
+//! <state>/audit/          the audit log of a manager; it stays when the node leaves (see audit)
 //! <state>/removed-manager what a manager held that was removed (see archive)
 //! <state>/old-copy-N      the log of a manager that was put back from an older copy (see archive)
 //! ```

@@ -40,6 +40,7 @@ use self::{
 };
 use super::{NodeError, error::chain, join_group, raft_admin::RaftAdminService, remote::Remote};
 use crate::{
+    access::{Access, port::UserPort},
     backup::capture::BackupSource,
     control::ControlService,
     diagnosis::{DiagnosisService, Reporter},
@@ -124,6 +125,8 @@ pub struct Manager {
     refusals: watch::Receiver<BTreeMap<RaftId, Refusal>>,
     gossip_port: Arc<watch::Sender<gossip::GossipPortHolder>>,
     diagnosis: DiagnosisService,
+    access: Arc<Access>,
+    user_port: Arc<UserPort>,
 }
 
 /// The task behind a [`Manager`].
@@ -286,6 +289,16 @@ impl Manager {
     /// The services that work only while this manager leads.
     pub fn leader_services(&self) -> &LeaderServices {
         &self.services
+    }
+
+    /// What authorizes and audits the calls of clients.
+    pub fn access(&self) -> &Arc<Access> {
+        &self.access
+    }
+
+    /// The part of the listener that is for users.
+    pub fn user_port(&self) -> &UserPort {
+        &self.user_port
     }
 
     /// The raft node.

@@ -293,6 +293,11 @@ impl Node {
         self.manager.borrow().clone()
     }
 
+    /// Follows [`manager`](Self::manager).
+    pub fn watch_manager(&self) -> watch::Receiver<Option<Arc<Manager>>> {
+        self.manager.clone()
+    }
+
     /// `host:port` that others reach this node by.
     pub fn advertised_addr(&self) -> String {
         let known = self.manager().and_then(|manager| manager.advertised_addr());

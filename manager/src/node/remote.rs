@@ -23,6 +23,7 @@ use tonic::{Status, body::Body, server::NamedService as _, service::Routes};
 use tower::{Service, ServiceExt as _};
 
 use super::{identity::RaftLeader, raft_thread::RaftThread};
+use crate::access::port::UserPort;
 
 /// Services that are not there from the start.
 #[derive(Clone)]
@@ -123,10 +124,17 @@ impl Remote {
     }
 
     /// Serves until `closing`, and ends raft's thread when its connections are closed.
-    pub async fn serve(self, relay: Relay, raft: RaftThread, closing: CancellationToken) {
+    pub async fn serve(
+        self,
+        relay: Relay,
+        users: Arc<UserPort>,
+        raft: RaftThread,
+        closing: CancellationToken,
+    ) {
         let mut serving = Vec::new();
         for listener in std::iter::once(self.listener).chain(self.previous) {
-            let listener = listener.with_raft_runtime(raft.runtime().clone());
+            let listener =
+                listener.with_raft_runtime(raft.runtime().clone()).with_users(users.clone());
             serving.push(listener.serve(relay.clone(), closing.clone()));
         }
         join_all(serving).await;

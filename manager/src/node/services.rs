@@ -1,14 +1,17 @@
 //! The services of a manager's two listeners.
 
+use std::sync::Arc;
+
 use skep_api::{Health, RaftServices};
 use skep_proto::{
     skep::{
+        audit_server::AuditServer, authentication_server::AuthenticationServer,
         backups_server::BackupsServer, deployments_server::DeploymentsServer,
         diagnosis_server::DiagnosisServer, former_members_server::FormerMembersServer,
         moves_server::MovesServer, networks_server::NetworksServer, pairing_server::PairingServer,
         raft_admin_server::RaftAdminServer, scheduling_server::SchedulingServer,
         sessions_server::SessionsServer, summaries_server::SummariesServer,
-        workloads_server::WorkloadsServer,
+        users_server::UsersServer, workloads_server::WorkloadsServer,
     },
     swarmkit::{
         ca_server::CaServer, control_server::ControlServer, dispatcher_server::DispatcherServer,
@@ -20,7 +23,9 @@ use tonic::service::Routes;
 
 use super::raft_admin::RaftAdminService;
 use crate::{
+    access::Access,
     attachments::AttachmentService,
+    audit::AuditService,
     backup::{former_members::FormerMembersService, service::BackupService},
     control::ControlService,
     deployments::DeploymentsService,
@@ -30,6 +35,7 @@ use crate::{
     networks::NetworksService,
     pairing::PairingService,
     scheduling::SchedulingService,
+    users::UsersService,
     watch::WatchService,
     workloads::WorkloadsService,
 };
@@ -37,12 +43,13 @@ use crate::{
 /// For other nodes.
 pub fn remote(
     context: &ManagerContext,
+    access: &Arc<Access>,
     raft: &RaftServices,
     admin: &RaftAdminService,
     diagnosis: &DiagnosisService,
     former: FormerMembersService,
 ) -> Routes {
-    common(context, admin, diagnosis)
+    common(context, access, admin, diagnosis)
         .add_service(FormerMembersServer::new(former))
         .add_service(raft.raft())
         .add_service(raft.raft_stream())
@@ -54,11 +61,12 @@ pub fn remote(
 /// For this machine's operator and this node's own agent.
 pub fn local(
     context: &ManagerContext,
+    access: &Arc<Access>,
     admin: &RaftAdminService,
     diagnosis: &DiagnosisService,
     backups: BackupService,
 ) -> Routes {
-    common(context, &admin.for_operators(), diagnosis)
+    common(context, access, &admin.for_operators(), diagnosis)
         .add_service(BackupsServer::new(backups))
         .add_service(SummariesServer::new(WatchService::new(context.store.clone())))
         .add_service(Health::local().service())
@@ -77,10 +85,15 @@ pub fn control(context: &ManagerContext) -> ControlService {
 
 fn common(
     context: &ManagerContext,
+    access: &Arc<Access>,
     admin: &RaftAdminService,
     diagnosis: &DiagnosisService,
 ) -> Routes {
+    let users = UsersService::new(access.clone());
     Routes::new(ControlServer::new(control(context)))
+        .add_service(UsersServer::new(users.clone()))
+        .add_service(AuthenticationServer::new(users))
+        .add_service(AuditServer::new(AuditService(access.clone())))
         .add_service(WatchServer::new(WatchService::new(context.store.clone())))
         .add_service(DispatcherServer::new(context.services.dispatcher.clone()))
         .add_service(SessionsServer::new(context.services.dispatcher.clone()))

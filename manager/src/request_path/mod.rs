@@ -3,14 +3,17 @@
 //! ```text
 //!   control socket ─┐                       ┌─ Daemon, Restore, Diagnosis
 //!   dashboard ──────┼─ layers ─── switch ───┤
+//!   remote users ───┤                       │
 //!   Engine API ─────┘                       └─ gateway ─ the manager's services, here or on the leader
 //! ```
 //!
-//! The layers are listed in [`RequestPath::with_layer`]. Each sees the method's path, the [`Entrance`] in the request's
+//! The layers are listed in [`RequestPath::with_layer`]. Each sees the method's path, the [`Entrance`] and the [`Identity`] in the request's
 //! extensions, and the status of the response. To refuse a call, a layer answers `PERMISSION_DENIED` or `UNAUTHENTICATED`.
 //! Reads of the Engine API pass the layers too, but with empty bodies: see [`skep_client::backend::DirectCall`].
 
+mod authorize;
 mod log;
+mod messages;
 mod origin;
 mod switch;
 
@@ -20,15 +23,22 @@ use std::{
     task::{Context, Poll},
 };
 
-use http::{Request, Response, header::USER_AGENT};
+use http::{
+    Request, Response,
+    header::{AUTHORIZATION, USER_AGENT},
+};
 use skep_client::{
     backend::Backend,
     entrance::{DASHBOARD_USER_AGENT, Entrance},
+    identity::Identity,
 };
 use tonic::body::Body;
-use tower::{Layer, Service, ServiceBuilder, layer::util::Identity, util::BoxCloneSyncService};
+use tower::{Layer, Service, ServiceBuilder, util::BoxCloneSyncService};
 
-pub use self::{origin::Origin, switch::Switch};
+pub use self::{
+    origin::{Author, Origin},
+    switch::Switch,
+};
 use crate::daemon::Daemon;
 
 type Layered = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
@@ -51,12 +61,14 @@ impl RequestPath {
             + Sync
             + 'static,
     {
+        let shared = Arc::new(daemon.clone());
         let service = ServiceBuilder::new()
             .map_request(identify)
             .layer_fn(log::LogCalls)
+            .layer_fn(|inner| authorize::Authorize { daemon: shared.clone(), inner })
             .layer(innermost)
-            .service(Switch::new(daemon.clone()));
-        RequestPath { daemon: Arc::new(daemon), service: Layered::new(service) }
+            .service(Switch::new(daemon));
+        RequestPath { daemon: shared, service: Layered::new(service) }
     }
 
     /// The daemon.
@@ -72,7 +84,7 @@ impl RequestPath {
 
 impl From<Daemon> for RequestPath {
     fn from(daemon: Daemon) -> RequestPath {
-        RequestPath::with_layer(daemon, Identity::new())
+        RequestPath::with_layer(daemon, tower::layer::util::Identity::new())
     }
 }
 
@@ -90,13 +102,19 @@ impl Service<Request<Body>> for RequestPath {
     }
 }
 
-/// Sets the entrance of a call on the control socket. Calls of this process already have theirs.
+/// Sets the entrance of a call on the control socket; the others already have theirs. Then sets its identity: that of its
+/// certificate, else of its token, else of its entrance.
 fn identify(mut request: Request<Body>) -> Request<Body> {
     let user_agent = request.headers().get(USER_AGENT).and_then(|value| value.to_str().ok());
     let entrance = match user_agent.and_then(|text| text.split(' ').next()) {
         Some(DASHBOARD_USER_AGENT) => Entrance::Dashboard,
         _ => Entrance::ControlSocket,
     };
-    request.extensions_mut().get_or_insert(entrance);
+    let of_entrance = Identity::of_entrance(request.extensions_mut().get_or_insert(entrance));
+    let of_token = request
+        .headers_mut()
+        .remove(AUTHORIZATION)
+        .map(|value| Identity::of_authorization(value.as_bytes()));
+    request.extensions_mut().get_or_insert(of_token.unwrap_or(of_entrance));
     request
 }

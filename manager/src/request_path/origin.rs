@@ -2,12 +2,18 @@
 
 use std::fmt;
 
+use skep_access::{Principal, Refusal, Scope};
 use skep_api::Caller;
-use skep_client::entrance::Entrance;
+use skep_client::{entrance::Entrance, identity::Identity};
+use skep_proto::prost_types::Timestamp;
+use skep_store::Tables;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
 /// The metadata that carries the entrance of a forwarded call. It is binary, because a subject may have any characters.
 const ENTRANCE_KEY: &str = "skep-entrance-bin";
+
+/// The same for its identity, unless that is root.
+const IDENTITY_KEY: &str = "skep-identity-bin";
 
 /// Who made a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,11 +46,74 @@ impl fmt::Display for Origin {
     }
 }
 
-/// Copies the entrance of a request into its metadata, which the gateway forwards to the leader. It replaces what the client
+/// The user who made a call, for the checks that the leader repeats in a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Author(pub Identity);
+
+impl Default for Author {
+    fn default() -> Author {
+        Author(Identity::Root)
+    }
+}
+
+impl Author {
+    /// The calls of managers themselves are root's.
+    pub fn of<T>(request: &tonic::Request<T>) -> Author {
+        let forwarded = || {
+            let value = request.metadata().get_bin(IDENTITY_KEY)?;
+            Some(value.to_bytes().map_or(Identity::Anonymous, |bytes| Identity::from_bytes(&bytes)))
+        };
+        request
+            .extensions()
+            .get::<Identity>()
+            .cloned()
+            .or_else(forwarded)
+            .map(Author)
+            .unwrap_or_default()
+    }
+
+    /// The name that is stored with what it writes; empty for root.
+    pub fn name(&self) -> &str {
+        self.0.author()
+    }
+
+    /// Calls `decide`, unless the user is an administrator in these tables.
+    pub fn if_restricted<R>(
+        &self,
+        tables: &Tables,
+        now: Timestamp,
+        decide: impl FnOnce(&Scope<'_>) -> Result<R, Refusal>,
+    ) -> Result<Option<R>, Refusal> {
+        if self.0 == Identity::Root {
+            return Ok(None);
+        }
+        let principal = Principal::of(tables, &self.0, now)?;
+        (!principal.is_admin())
+            .then(|| decide(&Scope { tables, principal: &principal }))
+            .transpose()
+    }
+
+    /// Checks a request on the state that a transaction is about to change.
+    pub fn check(
+        &self,
+        tx: &skep_store::Tx,
+        request: &impl skep_access::Request,
+    ) -> Result<(), Refusal> {
+        self.if_restricted(tx, tx.now(), |scope| request.check(scope)).map(drop)
+    }
+}
+
+/// Copies the entrance and the identity of a request into its metadata, which the gateway forwards to the leader. It replaces what the client
 /// sent there.
 pub(super) fn add_to_metadata<B>(request: &mut http::Request<B>) {
     let mut metadata = MetadataMap::from_headers(std::mem::take(request.headers_mut()));
     metadata.remove_bin(ENTRANCE_KEY);
+    metadata.remove_bin(IDENTITY_KEY);
+    if let Some(identity) =
+        request.extensions().get::<Identity>().filter(|identity| **identity != Identity::Root)
+    {
+        metadata.insert_bin(IDENTITY_KEY, MetadataValue::from_bytes(&identity.to_bytes()));
+    }
     if let Some(entrance) = request.extensions().get::<Entrance>() {
         metadata
             .insert_bin(ENTRANCE_KEY, MetadataValue::from_bytes(entrance.to_string().as_bytes()));

@@ -14,7 +14,7 @@ use super::{
     sockets::Sockets,
 };
 
-const TASK_LABEL: &str = "com.docker.swarm.task.id";
+pub const TASK_LABEL: &str = "com.docker.swarm.task.id";
 const SERVICE_LABEL: &str = "com.docker.swarm.service.name";
 
 /// Whether a container mounts one of the sockets, or the folder of the engine's.
@@ -28,6 +28,8 @@ pub struct Reconciliation<'a> {
     pub pid: u32,
     pub sockets: &'a Sockets,
     pub api: SwarmApi,
+    /// Whether its task has the label `skep.api-role`. A stock or older leader gives it the wrong socket.
+    pub is_limited: bool,
     /// Also look for obstacles at mounts that are current. That starts a process for each.
     pub probe: bool,
 }
@@ -64,10 +66,12 @@ impl Reconciliation<'_> {
             Err(obstacle @ Obstacle::OtherFile) => return (false, Some(obstacle)),
             // A mount that cannot be read has not been replaced either.
             Err(obstacle) => {
-                return (self.api.side(source, Some(source)) == source, Some(obstacle));
+                let is_current = self.api.side(source, Some(source)) == source
+                    && (!self.is_limited || source == Side::Discovery);
+                return (is_current, Some(obstacle));
             }
         };
-        let wanted = self.api.side(source, present);
+        let wanted = if self.is_limited { Side::Discovery } else { self.api.side(source, present) };
         if present == Some(wanted) {
             let probed = self.probe.then(|| self.replace(mount, Side::Skep, true));
             let obstacle = probed.and_then(Result::err);

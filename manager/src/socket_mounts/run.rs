@@ -11,7 +11,10 @@ use futures::StreamExt as _;
 use parking_lot::Mutex;
 use skep_ca::Role;
 use skep_docker::server::engine::Engine;
-use skep_proto::{skep::SocketMount, swarmkit::Node};
+use skep_proto::{
+    skep::SocketMount,
+    swarmkit::{Node, Task},
+};
 use tokio::{
     sync::{Notify, watch},
     task::{JoinSet, spawn_blocking},
@@ -23,7 +26,7 @@ use tracing::{debug, warn};
 use super::{
     connections::{self, Polling},
     containers::{self, EngineNode},
-    reconcile::{Reconciliation, mounts_socket},
+    reconcile::{Reconciliation, TASK_LABEL, mounts_socket},
     side::SwarmApi,
     sockets::Sockets,
 };
@@ -189,8 +192,17 @@ impl Passes {
         for container in containers.into_iter().map(Arc::new) {
             let Some(pid) = container.pid(&self.engine).await else { continue };
             let (shared, sockets) = (container.clone(), self.sockets.clone());
+            let is_limited = is_limited(&self.daemon.state(), &container.label(TASK_LABEL));
             let reconcile = move || {
-                Reconciliation { container: &shared, pid, sockets: &sockets, api, probe }.run()
+                Reconciliation {
+                    container: &shared,
+                    pid,
+                    sockets: &sockets,
+                    api,
+                    is_limited,
+                    probe,
+                }
+                .run()
             };
             let mut mount = spawn_blocking(reconcile).await?;
             // A container that has just exited is no obstacle.
@@ -229,6 +241,12 @@ impl Passes {
             });
         }
     }
+}
+
+fn is_limited(daemon: &State, task_id: &str) -> bool {
+    let State::Active(node) = daemon else { return false };
+    let task = node.manager().and_then(|manager| manager.view().get_text::<Task>(task_id).cloned());
+    task.is_some_and(|task| skep_objects::api_role::is_limited(task.service_annotations.as_ref()))
 }
 
 fn swarm_api(daemon: &State, engine: &EngineNode) -> SwarmApi {

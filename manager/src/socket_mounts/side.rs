@@ -5,6 +5,8 @@
 pub enum Side {
     Engine,
     Skep,
+    /// Skep's socket that has only the role `discovery`.
+    Discovery,
 }
 
 /// Which process on this machine answers swarm calls for the engine's containers.
@@ -23,6 +25,8 @@ impl SwarmApi {
     /// The socket for a mount that was created from `source`, and has `present` now; `None` is a deleted socket.
     pub fn side(self, source: Side, present: Option<Side>) -> Side {
         match self {
+            // It never gets more rights while it runs.
+            _ if source == Side::Discovery || present == Some(Side::Discovery) => Side::Discovery,
             SwarmApi::Skep => Side::Skep,
             SwarmApi::Engine => Side::Engine,
             SwarmApi::Neither => source,

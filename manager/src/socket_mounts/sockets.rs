@@ -15,6 +15,8 @@ pub struct Sockets {
     pub engine: PathBuf,
     /// Skep's sockets. Containers get the first one.
     pub skep: Vec<PathBuf>,
+    /// The socket for services with the label `skep.api-role`.
+    pub discovery: Option<PathBuf>,
 }
 
 impl Sockets {
@@ -43,11 +45,21 @@ impl Sockets {
 
     /// The first socket of a side.
     pub(super) fn path(&self, side: Side) -> &Path {
-        self.skep.first().filter(|_| side == Side::Skep).unwrap_or(&self.engine)
+        match side {
+            Side::Engine => &self.engine,
+            Side::Skep => self.skep.first().unwrap_or(&self.engine),
+            // No other socket may stand in for it.
+            Side::Discovery => self.discovery.as_deref().unwrap_or(Path::new("")),
+        }
     }
 
     fn all(&self) -> impl Iterator<Item = (Side, &PathBuf)> {
-        self.skep.iter().map(|path| (Side::Skep, path)).chain([(Side::Engine, &self.engine)])
+        let discovery = self.discovery.iter().map(|path| (Side::Discovery, path));
+        self.skep
+            .iter()
+            .map(|path| (Side::Skep, path))
+            .chain(discovery)
+            .chain([(Side::Engine, &self.engine)])
     }
 }
 

@@ -49,7 +49,9 @@ pub(super) fn wire_event(event: &Event, old: bool) -> watch_message::Event {
         Event::Secret(change) => {
             one(change, old, |secret| Of::Secret(redact::secret(Secret::clone(secret))))
         }
-        Event::Resource(change) => one(change, old, |resource| Of::Resource(resource.clone())),
+        Event::Resource(change) => {
+            one(change, old, |resource| Of::Resource(redact::resource(resource.clone())))
+        }
         Event::Extension(change) => one(change, old, |extension| Of::Extension(extension.clone())),
         Event::Config(change) => one(change, old, |config| Of::Config(config.clone())),
         Event::Volume(change) => one(change, old, |volume| Of::Volume(volume.clone())),

@@ -28,6 +28,7 @@ use tonic::{Request, Response, Status};
 use crate::{
     control::{errors::ControlError, service, stored, validate, wanted},
     query::QueryPool,
+    request_path::Author,
 };
 
 /// Concurrent queries.
@@ -51,11 +52,17 @@ impl WorkloadsService {
         }
     }
 
+    /// Runs one transaction, if the user may make the request on the state that it changes.
     async fn write<R>(
         &self,
+        request: &Request<impl skep_access::Request>,
         transaction: impl FnOnce(&mut Tx) -> Result<R, ControlError>,
     ) -> Result<Response<R>, Status> {
-        Ok(Response::new(self.store.update(transaction).await.map_err(ControlError::from)?))
+        let checked = |tx: &mut Tx| {
+            Author::of(request).check(tx, request.get_ref())?;
+            transaction(tx)
+        };
+        Ok(Response::new(self.store.update(checked).await.map_err(ControlError::from)?))
     }
 }
 
@@ -65,8 +72,8 @@ impl Workloads for WorkloadsService {
         &self,
         request: Request<ReleaseSlotsRequest>,
     ) -> Result<Response<ReleaseSlotsResponse>, Status> {
-        let ReleaseSlotsRequest { service_name, slot, to_node_id } = request.into_inner();
-        self.write(|tx| {
+        let ReleaseSlotsRequest { service_name, slot, to_node_id } = request.get_ref().clone();
+        self.write(&request, |tx| {
             let to =
                 (!to_node_id.is_empty()).then(|| stored::<Node>(tx, &to_node_id)).transpose()?;
             match sticky::release(tx, &service_name, slot, to) {
@@ -82,8 +89,8 @@ impl Workloads for WorkloadsService {
         &self,
         request: Request<PromoteCanariesRequest>,
     ) -> Result<Response<CanariesResponse>, Status> {
-        let PromoteCanariesRequest { selector, force } = request.into_inner();
-        self.write(|tx| {
+        let PromoteCanariesRequest { selector, force } = request.get_ref().clone();
+        self.write(&request, |tx| {
             let services = selected(tx, selector)?;
             services.iter().filter(|_| !force).try_for_each(|service| check_ready(tx, service))?;
             change_each(tx, &services, canary::promote)
@@ -95,8 +102,8 @@ impl Workloads for WorkloadsService {
         &self,
         request: Request<AbortCanariesRequest>,
     ) -> Result<Response<CanariesResponse>, Status> {
-        let selector = request.into_inner().selector;
-        self.write(|tx| {
+        let selector = request.get_ref().selector.clone();
+        self.write(&request, |tx| {
             let services = selected(tx, selector)?;
             change_each(tx, &services, |tx, service| {
                 canary::abort(tx, service, "requested by the operator")
@@ -122,8 +129,8 @@ impl Workloads for WorkloadsService {
         &self,
         request: Request<RestoreRevisionRequest>,
     ) -> Result<Response<RestoreRevisionResponse>, Status> {
-        let RestoreRevisionRequest { service_id, number } = request.into_inner();
-        self.write(|tx| {
+        let RestoreRevisionRequest { service_id, number } = request.get_ref().clone();
+        self.write(&request, |tx| {
             let current = Service::clone(wanted(tx, &service_id)?);
             let name = names::service(&current);
             let refused = |why: &str| {
@@ -140,7 +147,10 @@ impl Workloads for WorkloadsService {
             }
             let mut spec = revision.spec.ok_or_else(|| refused("was too large to keep"))?;
             revisions::keep_credentials(&mut spec, &current.spec.clone().unwrap_or_default());
-            let service = service::revert(tx, current, validate::service_spec(&Some(spec))?)?;
+            let revert =
+                |tx: &mut Tx| service::revert(tx, current, validate::service_spec(&Some(spec))?);
+            let service =
+                revisions::with_author(tx, &service_id, Author::of(&request).name(), revert)?;
             Ok(RestoreRevisionResponse { service: Some(as_written(Service::clone(&service))) })
         })
         .await
@@ -150,8 +160,8 @@ impl Workloads for WorkloadsService {
         &self,
         request: Request<StartRunRequest>,
     ) -> Result<Response<StartRunResponse>, Status> {
-        let id = request.into_inner().service_id;
-        self.write(|tx| {
+        let id = request.get_ref().service_id.clone();
+        self.write(&request, |tx| {
             let service = wanted::<Service>(tx, &id)?.clone();
             match skep_cron::start_now(tx, &service) {
                 Ok(number) => Ok(StartRunResponse { number }),

@@ -1,4 +1,4 @@
-//! Prometheus finds the nodes, services and tasks of the swarm.
+//! Prometheus finds the nodes, services and tasks of the swarm, with only the role `discovery`.
 
 use std::{
     collections::BTreeSet,
@@ -34,7 +34,7 @@ async fn prometheus_finds_nodes_services_and_tasks() {
         format!(
             "- job_name: {role}\n  dockerswarm_sd_configs:\n  \
              - {{ host: '{}', role: {role}, refresh_interval: 1s }}\n  {RELABEL}\n",
-            machine.docker_host()
+            machine.docker_host().replace("docker.sock", "docker-discovery.sock")
         )
     };
     let jobs: String = ["nodes", "services", "tasks"].map(job).concat();

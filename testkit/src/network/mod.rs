@@ -30,7 +30,7 @@ pub fn skipped() -> bool {
 }
 
 /// Whether tests can create network namespaces.
-pub(crate) fn is_available() -> bool {
+pub fn is_available() -> bool {
     missing().is_none()
 }
 

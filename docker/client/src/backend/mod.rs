@@ -23,7 +23,7 @@ pub use direct::DirectCall;
 pub use replica::Replica;
 pub use swarm::Swarm;
 
-use crate::entrance::Entrance;
+use crate::{entrance::Entrance, identity::Identity};
 
 /// The time in which a manager has to answer, as in the stock engine.
 pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
@@ -79,8 +79,18 @@ impl Backend {
     /// Sets the entrance of all calls, in place of an earlier one. Only services in this process see it.
     #[must_use]
     pub fn with_entrance(self, entrance: Entrance) -> Backend {
+        self.with_extension(entrance)
+    }
+
+    /// Sets who makes all calls, in the same way.
+    #[must_use]
+    pub fn with_identity(self, identity: Identity) -> Backend {
+        self.with_extension(identity)
+    }
+
+    fn with_extension(self, extension: impl Clone + Send + Sync + 'static) -> Backend {
         let services = self.services.map_request(move |mut request: Request<Body>| {
-            request.extensions_mut().get_or_insert_with(|| entrance.clone());
+            request.extensions_mut().get_or_insert_with(|| extension.clone());
             request
         });
         Backend { services: BoxCloneSyncService::new(services), ..self }

@@ -89,6 +89,26 @@ pub fn plan(
     now: Timestamp,
     rng: &mut dyn RngCore,
 ) -> Result<Plan, Refused> {
+    plan_for(Author::default(), swarm, request, now, rng)
+}
+
+/// Who submits a deployment; by default root.
+#[derive(Clone, Debug, Default)]
+pub struct Author {
+    /// Empty for root.
+    pub name: String,
+    /// Whether each spec must pass the policy of the stack.
+    pub is_restricted: bool,
+}
+
+/// Like [`plan`], for a deployment of this author.
+pub fn plan_for(
+    author: Author,
+    swarm: Swarm<'_>,
+    request: DeploymentRequest,
+    now: Timestamp,
+    rng: &mut dyn RngCore,
+) -> Result<Plan, Refused> {
     let DeploymentRequest { stack, source, mut prune, progress_deadline } = request;
     if stack.is_empty() || stack.len() > STACK_NAME_MAX {
         return Err(Refused(format!(
@@ -161,6 +181,8 @@ pub fn plan(
         progress_deadline,
         left,
         credentials,
+        author: author.name,
+        is_restricted: author.is_restricted,
         ..Deployment::default()
     };
     let options = queue::Options {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use skep_allocator::with_static_ports;
 use skep_objects::{network::ingress, service::spec_needs_ingress};
+use skep_orchestrator::revisions::with_author;
 use skep_proto::{
     ids::ServiceId,
     prost_types::Timestamp,
@@ -78,7 +79,11 @@ pub(super) async fn create(
 ) -> Result<CreateServiceResponse, ControlError> {
     let spec = validate::service_spec(&request.spec)?;
     let id = control.new_id();
-    let service = control.write(|tx| insert(tx, id, spec)).await?;
+    let service = control
+        .write_checked(&request, |tx| {
+            with_author(tx, "", control.author.name(), |tx| insert(tx, id, spec))
+        })
+        .await?;
     Ok(CreateServiceResponse { service: Some(Service::clone(&service)) })
 }
 
@@ -87,7 +92,7 @@ pub(super) async fn remove(
     control: &ControlService,
     request: RemoveServiceRequest,
 ) -> Result<RemoveServiceResponse, ControlError> {
-    control.write(|tx| delete(tx, &request.service_id)).await?;
+    control.write_checked(&request, |tx| delete(tx, &request.service_id)).await?;
     Ok(RemoveServiceResponse {})
 }
 

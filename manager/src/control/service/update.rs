@@ -7,6 +7,7 @@ use skep_objects::{service::is_job_spec, sticky};
 use skep_orchestrator::{
     canary::{self, PortsChange},
     record_new_spec,
+    revisions::with_author,
 };
 use skep_proto::{
     prost_types::Timestamp,
@@ -30,24 +31,37 @@ pub(in super::super) async fn update(
 ) -> Result<UpdateServiceResponse, ControlError> {
     let spec = validate::service_spec(&request.spec)?;
     let rollback = validate::known::<Rollback>(request.rollback, "rollback")? == Rollback::Previous;
+    let write = |tx: &mut Tx| {
+        let completed = control
+            .author
+            .if_restricted(tx, tx.now(), |scope| skep_access::spec_to_store(scope, &request))?;
+        let old: Service = at_version(tx, &request.service_id, request.service_version)?;
+        match rollback {
+            true => return_to_previous(tx, &old, spec),
+            false if completed.is_some() => replace(tx, old, validate::service_spec(&completed)?),
+            false => replace(tx, old, spec),
+        }
+    };
     let service = control
-        .write(|tx| {
-            let old: Service = at_version(tx, &request.service_id, request.service_version)?;
-            if !rollback {
-                return replace(tx, old, spec);
-            }
-            allowed(&old.spec.clone().unwrap_or_default(), spec)?;
-            // A second rollback must not bring the rejected spec to all tasks.
-            if skep_resources::canary::get(tx, &old).is_some() {
-                canary::abort(tx, &old, "a rollback was requested")?;
-                return Ok(wanted::<Service>(tx, &old.id)?.clone());
-            }
-            let mut service = old.clone();
-            roll_back(&mut service, tx.now())?;
-            store(tx, &old, service, None)
-        })
+        .write(|tx| with_author(tx, &request.service_id, control.author.name(), write))
         .await?;
     Ok(UpdateServiceResponse { service: Some(as_written(Service::clone(&service))) })
+}
+
+fn return_to_previous(
+    tx: &mut Tx,
+    old: &Service,
+    given: &ServiceSpec,
+) -> Result<Arc<Service>, ControlError> {
+    allowed(&old.spec.clone().unwrap_or_default(), given)?;
+    // A second rollback must not bring the rejected spec to all tasks.
+    if skep_resources::canary::get(tx, old).is_some() {
+        canary::abort(tx, old, "a rollback was requested")?;
+        return Ok(wanted::<Service>(tx, &old.id)?.clone());
+    }
+    let mut service = old.clone();
+    roll_back(&mut service, tx.now())?;
+    store(tx, old, service, None)
 }
 
 /// Gives a service its next spec, which is valid.

@@ -51,6 +51,7 @@ fn labels(spec: &ServiceSpec) -> Checked {
     ];
     let wrong = wrong.into_iter().filter_map(|(label, why)| Some(InvalidLabel::new(label, why?)));
     let others = [
+        skep_objects::api_role::validate(spec).err(),
         sticky::label(spec).err(),
         drain_delay(spec).err(),
         progress_deadline(spec).err(),

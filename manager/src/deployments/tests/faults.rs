@@ -45,7 +45,7 @@ async fn run_for(world: &World, mut count: usize) -> usize {
                 return 0;
             }
             count -= 1;
-            if let Err(failed) = world.deployer.apply(write).await {
+            if let Err(failed) = world.deployer.apply(write, &Default::default()).await {
                 assert!(failed.is_transient(), "{}", failed.error);
                 break;
             }
@@ -82,9 +82,9 @@ async fn a_new_controller_continues_after_every_write_and_the_job_runs_once() {
 async fn a_request_can_be_repeated_after_each_of_its_writes() {
     for count in 0.. {
         let world = World::new().await;
-        let writes = world.deployer.plan(release(1)).await.unwrap().writes;
+        let writes = world.deployer.plan(Default::default(), release(1)).await.unwrap().writes;
         let Some(made) = writes.get(..count) else { return assert!(count > 2) };
-        assert!(world.deployer.apply(made).await.is_ok());
+        assert!(world.deployer.apply(made, &Default::default()).await.is_ok());
         world.succeed(&release(1)).await;
         assert_eq!(
             (world.history().len(), world.starts("migrate")),

@@ -58,7 +58,7 @@ async fn only_secrets_that_nothing_needs_are_removed_and_the_dry_run_lists_them(
     }
     assert!(removed.len() == 2 && removed[0] == "- secret key", "{removed:?}");
     let writes = skep_deployer::clear(&world.store.view(), "shop").unwrap();
-    assert!(world.deployer.apply(&writes).await.is_ok());
+    assert!(world.deployer.apply(&writes, &Default::default()).await.is_ok());
     let view = world.store.view();
     let of_history =
         view.all::<Resource>().filter(|stored| stored.kind.starts_with("skep.deployment"));
@@ -103,6 +103,6 @@ async fn a_secret_that_no_deployment_knows_survives_a_rollback_and_a_cleared_his
     deploy_as_predicted(&world, &rollback()).await;
     assert!(world.named::<Secret>("unused").is_some());
     let writes = skep_deployer::clear(&world.store.view(), "shop").unwrap();
-    assert!(world.deployer.apply(&writes).await.is_ok());
+    assert!(world.deployer.apply(&writes, &Default::default()).await.is_ok());
     assert!(world.named::<Secret>("unused").is_some());
 }

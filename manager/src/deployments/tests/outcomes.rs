@@ -159,8 +159,9 @@ async fn an_update_that_may_leave_a_volume_behind_is_a_warning() {
         service("db", image).with_task(|task| container(task).unwrap().mounts.push(volume.clone()))
     };
     world.succeed(&shop([db("db:1")])).await;
-    let warnings =
-        async |db| world.deployer.plan(shop([db])).await.unwrap().changes.warnings.concat();
+    let warnings = async |db| {
+        world.deployer.plan(Default::default(), shop([db])).await.unwrap().changes.warnings.concat()
+    };
     assert!(
         warnings(db("db:2")).await.starts_with("the new tasks of db may start on another node")
     );

@@ -97,7 +97,8 @@ pub fn predicted(plan: &DeploymentPlan) -> BTreeSet<String> {
 /// Deploys, and checks that a dry run has predicted exactly the changes.
 pub async fn deploy_as_predicted(world: &World, request: &DeploymentRequest) -> BTreeSet<String> {
     let before = world.objects();
-    let plan = predicted(&world.deployer.plan(request.clone()).await.unwrap().changes);
+    let plan =
+        predicted(&world.deployer.plan(Default::default(), request.clone()).await.unwrap().changes);
     assert_eq!(world.objects(), before);
     world.succeed(request).await;
     let after = world.objects();

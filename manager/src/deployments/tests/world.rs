@@ -107,7 +107,7 @@ impl World {
     }
 
     pub async fn submit(&self, request: &DeploymentRequest) -> DeploymentPlan {
-        self.deployer.submit(request.clone()).await.unwrap()
+        self.deployer.submit(Default::default(), request.clone()).await.unwrap()
     }
 
     /// Submits a request, and waits for its outcome.
@@ -125,7 +125,7 @@ impl World {
     /// Why a request is refused. Nothing may be written.
     pub async fn refusal(&self, request: &DeploymentRequest) -> String {
         let before = self.objects();
-        let status = self.deployer.submit(request.clone()).await.unwrap_err();
+        let status = self.deployer.submit(Default::default(), request.clone()).await.unwrap_err();
         assert!(self.objects() == before);
         status.message().to_owned()
     }

@@ -16,6 +16,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{Manager, ManagerTask, open::RunningRaft};
 use crate::{
+    access::{Access, port::UserPort},
+    audit::AuditLog,
     backup::{capture::BackupSource, former_members::FormerMembersService, service::BackupService},
     diagnosis::{DiagnosisService, ManagerParts, Reporter},
     gossip,
@@ -56,6 +58,7 @@ pub struct Frontend {
     identity: Arc<NodeIdentity>,
     gateway: GatewayContext,
     relay: Relay,
+    user_port: Arc<UserPort>,
     services: DeferredServices,
     leader: DeferredLeader,
     listen_addr: SocketAddr,
@@ -102,7 +105,9 @@ impl Frontend {
         let remote_gateway = Gateway::remote(gateway.clone(), services.clone()).until(stop.clone());
         let relay =
             Relay::new(own, skep_relay::Gateway::new(remote_gateway), store.clone(), stop.clone());
-        let listener = tokio::spawn(remote.serve(relay.clone(), raft_thread, closing));
+        let user_port = Arc::<UserPort>::default();
+        let listener =
+            tokio::spawn(remote.serve(relay.clone(), user_port.clone(), raft_thread, closing));
         Ok(Frontend {
             security,
             clock,
@@ -114,6 +119,7 @@ impl Frontend {
             identity,
             gateway,
             relay,
+            user_port,
             services,
             leader,
             listen_addr,
@@ -151,6 +157,10 @@ impl Frontend {
         let admin = RaftAdminService::new(raft.clone(), store.clone(), pool.clone());
         let services = LeaderServices::new(&store, &group, &security, &clock, &random);
         let backups = BackupSource::new(raft.clone(), store.clone(), clock.clone());
+        let audit = AuditLog::new(&self.reporter.state_dir, clock.clone());
+        let access =
+            Arc::new(Access::new(store.clone(), group.clone(), clock.clone(), pool.clone(), audit));
+        self.user_port.complete(access.clone());
         let context = ManagerContext { store: store.clone(), group, clock, random, services };
         let diagnosis = DiagnosisService::new(Reporter {
             manager: Some(ManagerParts {
@@ -163,10 +173,11 @@ impl Frontend {
             ..self.reporter
         });
         let former = FormerMembersService::for_manager(raft.clone());
-        let remote = services::remote(&context, &raft_services, &admin, &diagnosis, former);
+        let remote =
+            services::remote(&context, &access, &raft_services, &admin, &diagnosis, former);
         self.services.complete(remote);
         let backup_service = BackupService::new(backups.clone());
-        let local = services::local(&context, &admin, &diagnosis, backup_service);
+        let local = services::local(&context, &access, &admin, &diagnosis, backup_service);
         let local = Gateway::local(self.gateway, local).until(stop.clone());
         let own_calls = skep_relay::Gateway::new(local.clone());
         tokio::spawn(run_relay(self.relay, raft.clone(), context.group.clone(), own_calls));
@@ -185,6 +196,8 @@ impl Frontend {
             refusals,
             gossip_port,
             diagnosis,
+            access,
+            user_port: self.user_port,
         });
         let settings = SettingsSync {
             raft,

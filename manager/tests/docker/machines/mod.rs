@@ -11,3 +11,4 @@ mod shop;
 mod shop_takeover;
 mod sockets;
 mod sticky;
+mod users;

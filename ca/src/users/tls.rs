@@ -1,0 +1,132 @@
+//! How users connect to the port of a manager, and how it tells them from nodes.
+
+use std::sync::Arc;
+
+use rustls::{
+    ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    client::{
+        WebPkiServerVerifier,
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+    },
+    crypto::{verify_tls12_signature, verify_tls13_signature},
+    server::ClientHello,
+};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+
+use super::CaDigest;
+use crate::{provider, tls::unverified_client_config};
+
+/// The protocol name of gRPC calls by users. All other connections of users are for the Engine API.
+pub const USER_ALPN: &[u8] = b"skep-user";
+
+/// The name in the certificate of every manager.
+pub(super) const MANAGER_NAME: &str = "skep-manager";
+
+/// Whether a client is no node. Nodes offer HTTP/2, and never HTTP/1.1.
+pub fn is_user_hello(hello: &ClientHello<'_>) -> bool {
+    let offers =
+        |wanted: &[u8]| hello.alpn().is_some_and(|mut names| names.any(|name| name == wanted));
+    !offers(b"h2") || offers(b"http/1.1") || offers(USER_ALPN)
+}
+
+/// The configuration for gRPC calls to a manager whose CA has this digest. Without one it accepts every server, and must
+/// only be used to ask for the digest.
+pub fn client_config(ca: Option<&CaDigest>) -> Arc<ClientConfig> {
+    let mut config = Arc::unwrap_or_clone(unverified_client_config());
+    if let Some(ca) = ca {
+        config.dangerous().set_certificate_verifier(Arc::new(Pinned(ca.clone())));
+    }
+    // With h2, a manager without users completes the handshake, and the client can say why it stops.
+    config.alpn_protocols = vec![USER_ALPN.to_vec(), b"h2".to_vec()];
+    Arc::new(config)
+}
+
+/// Verifies a manager's certificate under the CA in its chain, which must have this digest.
+#[derive(Debug)]
+struct Pinned(CaDigest);
+
+impl ServerCertVerifier for Pinned {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let ca = intermediates.iter().find(|certificate| CaDigest::of(certificate) == self.0);
+        let mut roots = RootCertStore::empty();
+        roots.add(ca.ok_or(rustls::CertificateError::UnknownIssuer)?.clone())?;
+        let verifier =
+            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
+        let name = ServerName::try_from(MANAGER_NAME)
+            .map_err(|error| Error::General(error.to_string()))?;
+        verifier.map_err(|error| Error::General(error.to_string()))?.verify_server_cert(
+            end_entity,
+            &[],
+            &name,
+            &[],
+            now,
+        )
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(
+            message,
+            certificate,
+            signature,
+            &provider().signature_verification_algorithms,
+        )
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(
+            message,
+            certificate,
+            signature,
+            &provider().signature_verification_algorithms,
+        )
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        provider().signature_verification_algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, SystemTime};
+
+    use super::*;
+    use crate::users::{UserCa, user_of_certificate};
+
+    #[test]
+    fn a_user_cannot_pose_as_a_manager() {
+        let stored = UserCa::generate(SystemTime::now()).unwrap();
+        let issued = UserCa::open(&stored)
+            .unwrap()
+            .issue(MANAGER_NAME, SystemTime::now(), Duration::from_secs(60))
+            .unwrap();
+        assert_eq!(user_of_certificate(&issued.der).as_deref(), Some(MANAGER_NAME));
+        let name = ServerName::try_from(MANAGER_NAME).unwrap();
+        let chain = [stored.certificate.to_vec().into()];
+        let verified = Pinned(CaDigest::of(&stored.certificate)).verify_server_cert(
+            &issued.der.into(),
+            &chain,
+            &name,
+            &[],
+            UnixTime::now(),
+        );
+        assert!(matches!(verified, Err(Error::InvalidCertificate(_))), "{verified:?}");
+    }
+}

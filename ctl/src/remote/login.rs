@@ -1,0 +1,219 @@
+//! `skep login`.
+
+use std::{
+    convert::Infallible,
+    env,
+    io::{self, IsTerminal as _},
+    net::Ipv4Addr,
+    sync::Arc,
+    time::Duration,
+};
+
+use axum::{extract::Request, http::StatusCode, response::IntoResponse as _};
+use skep_ca::users::{CaDigest, UserToken};
+use skep_client::sign_in::Attempt;
+use skep_proto::skep::{GetSignInOptionsRequest, RecordSignInRequest};
+use tokio::{net::TcpListener, sync::mpsc, time::timeout};
+use tokio_util::sync::CancellationToken;
+use zeroize::Zeroizing;
+
+use super::{
+    Credential, Managers, Remote,
+    commands::grants_text,
+    contexts::{Context, Contexts, LOCAL},
+    exchange,
+};
+use crate::{
+    browser,
+    errors::{Failure, one_line},
+    input,
+    output::Output,
+    target::{TARGET_VARIABLES, token_variable},
+};
+
+/// How long a person may take at the provider's page.
+const BROWSER_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Sign in to a remote swarm, and make it the current context
+///
+/// Without --provider, the token comes from SKEP_TOKEN or the standard input.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  skep login manager-1.example.org
+  skep login --provider corp --name production 192.0.2.1")]
+pub struct Login {
+    /// Sign in with a browser at this identity provider
+    #[arg(long, value_name = "NAME")]
+    provider: Option<String>,
+    /// Digest of the swarm's CA for users, as 'skep whoami' shows it on a manager; a token has it
+    #[arg(long, env = "SKEP_CA", value_name = "DIGEST")]
+    ca: Option<CaDigest>,
+    /// Name of the context [default: the host]
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+    /// Port in the redirect URI, http://127.0.0.1:PORT/signin
+    #[arg(long, value_name = "PORT", default_value_t = 8378)]
+    callback_port: u16,
+    /// Only print the link to the provider
+    #[arg(long)]
+    no_browser: bool,
+    /// Address of a manager, or several with commas
+    #[arg(value_name = "HOST[:PORT]")]
+    managers: String,
+}
+
+impl Login {
+    pub async fn run(self, limit: Duration) -> Result<(), Failure> {
+        let managers = Managers::parse(&self.managers)?;
+        let addresses = managers.all();
+        let known =
+            Contexts::read()?.contexts.into_iter().find(|(name, context)| match &self.name {
+                Some(given) => given == name,
+                None => context.addresses == addresses,
+            });
+        let host = addresses[0].rsplit_once(':').map_or("", |(host, _)| host);
+        let name = self
+            .name
+            .clone()
+            .or_else(|| Some(known.as_ref()?.0.clone()))
+            .unwrap_or_else(|| host.to_owned());
+        if name == LOCAL || name.is_empty() {
+            return Err(Failure::Usage(format!(
+                "a context cannot be called {name:?}; choose another --name"
+            )));
+        }
+        let credential = match &self.provider {
+            None => Credential::parse(&read_token()?, self.ca.clone())?,
+            Some(provider) => {
+                let ca = match self.ca.clone().or_else(|| known?.1.ca.parse().ok()) {
+                    Some(ca) => ca,
+                    None => confirmed_ca(&managers, limit).await?,
+                };
+                Credential::Token(self.with_browser(&managers, &ca, provider, limit).await?)
+            }
+        };
+        let is_new_sign_in = self.provider.is_none() && matches!(credential, Credential::Token(_));
+        let (connection, token, identity) =
+            Remote { managers, credential, context: None }.sign_in(limit).await?;
+        if is_new_sign_in {
+            let request = connection.request(RecordSignInRequest::default());
+            connection
+                .authentication()
+                .record_sign_in(request)
+                .await
+                .map_err(Failure::call("sign in"))?;
+        }
+        let mut all = Contexts::read()?;
+        let (user, ca) = (identity.name.clone(), token.ca().to_string());
+        all.contexts.insert(
+            name.clone(),
+            Context {
+                addresses,
+                managers: identity.managers,
+                user,
+                token: token.expose().to_owned(),
+                ca,
+            },
+        );
+        all.current.clone_from(&name);
+        all.write()?;
+        for variable in TARGET_VARIABLES {
+            if env::var_os(variable).is_some_and(|value| !value.is_empty()) {
+                eprintln!(
+                    "Warning: {variable} is set and overrides the current context; unset it, or use --context"
+                );
+            }
+        }
+        Output::stdout().line(format!(
+            "Logged in as {} ({}). The current context is {name}.",
+            identity.name,
+            grants_text(&identity.grants)
+        ))
+    }
+
+    async fn with_browser(
+        &self,
+        managers: &Managers,
+        ca: &CaDigest,
+        provider: &str,
+        limit: Duration,
+    ) -> Result<UserToken, Failure> {
+        let connection = managers.connect(Some(ca), limit).await?;
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, self.callback_port)).await.map_err(
+            |error| {
+                Failure::Invalid(format!(
+                    "cannot listen on port {}: {error}; choose another --callback-port",
+                    self.callback_port
+                ))
+            },
+        )?;
+        let attempt = Arc::new(Attempt::new(
+            provider.to_owned(),
+            format!("http://{}/signin", listener.local_addr()?),
+        ));
+        let reply = connection
+            .authentication()
+            .get_sign_in_url(connection.request(attempt.url_request()))
+            .await;
+        let url = reply.map_err(Failure::call("sign in"))?.into_inner().url;
+        eprintln!("Sign in at {}", one_line(&url));
+        if !self.no_browser {
+            browser::open(&url);
+        }
+        let query =
+            timeout(BROWSER_TIMEOUT, returned(listener, attempt.clone())).await.ok().flatten();
+        let query = query
+            .ok_or_else(|| Failure::Invalid("the browser did not return; try again".to_owned()))?;
+        exchange(
+            &connection,
+            attempt.sign_in_request(&query).map_err(|why| Failure::Invalid(one_line(&why)))?,
+        )
+        .await
+    }
+}
+
+fn read_token() -> Result<Zeroizing<String>, Failure> {
+    token_variable()
+        .map_or_else(|| input::key("Token (or use --provider): ", skep_ca::users::TOKEN_PREFIX), Ok)
+}
+
+/// Asks a manager for its CA, and the person whether to trust it.
+async fn confirmed_ca(managers: &Managers, limit: Duration) -> Result<CaDigest, Failure> {
+    let connection = managers.connect(None, limit).await?;
+    let reply = connection
+        .authentication()
+        .get_sign_in_options(connection.request(GetSignInOptionsRequest {}))
+        .await;
+    let digest = reply.map_err(Failure::call("sign in"))?.into_inner().ca_digest;
+    let ca: CaDigest = digest
+        .parse()
+        .map_err(|_| Failure::Incomplete { doing: "sign in".to_owned(), missing: "CA" })?;
+    let question =
+        format!("The manager's CA is {ca}.\nIs that what 'skep whoami' shows on a manager? [y/N] ");
+    match io::stdin().is_terminal() && input::confirmed(&question)? {
+        true => Ok(ca),
+        false => Err(Failure::Invalid(format!(
+            "the manager's CA is {ca}; if 'skep whoami' shows the same on a manager, give it with --ca"
+        ))),
+    }
+}
+
+/// The query with which the browser returns from the provider.
+async fn returned(listener: TcpListener, attempt: Arc<Attempt>) -> Option<String> {
+    let (sender, mut queries) = mpsc::channel(1);
+    let stop = CancellationToken::new();
+    let stopping = stop.clone();
+    let answer = move |request: Request| {
+        let query = request.uri().query().unwrap_or_default();
+        let response = match attempt.is_own(query) && sender.try_send(query.to_owned()).is_ok() {
+            true => {
+                stopping.cancel();
+                "Continue in the terminal.".into_response()
+            }
+            false => StatusCode::NOT_FOUND.into_response(),
+        };
+        std::future::ready(Ok::<_, Infallible>(response))
+    };
+    skep_listener::serve_with(answer, listener, stop).await;
+    queries.recv().await
+}

@@ -1,0 +1,129 @@
+//! A swarm that is reached over the network, as a user.
+//!
+//! `dial` connects to any of its managers, `contexts` remembers swarms, `login` adds one, and `commands` has `skep context`,
+//! `logout` and `whoami`.
+
+pub mod commands;
+pub mod contexts;
+mod dial;
+pub mod login;
+
+use std::{env, time::Duration};
+
+use skep_ca::users::{CaDigest, UserToken};
+use skep_client::channel::OnBehalfOf;
+use skep_proto::skep::{GetIdentityRequest, GetIdentityResponse, SignInRequest};
+use zeroize::Zeroizing;
+
+pub use self::dial::address;
+use self::{contexts::Contexts, dial::Managers};
+use crate::{connect::Connection, errors::Failure};
+
+/// Holds the digest of the CA, which an ID token lacks.
+const CA_VARIABLE: &str = "SKEP_CA";
+
+/// How a user proves who they are, and by which CA they know the managers.
+#[derive(Clone)]
+pub enum Credential {
+    Token(UserToken),
+    IdToken(Zeroizing<String>, CaDigest),
+}
+
+impl Credential {
+    /// Reads a token of either kind.
+    pub fn parse(text: &str, ca: Option<CaDigest>) -> Result<Credential, Failure> {
+        let text = text.trim();
+        if !text.starts_with("eyJ") {
+            return text
+                .parse()
+                .map(Credential::Token)
+                .map_err(|why: &str| Failure::Invalid(why.to_owned()));
+        }
+        let of_variable = || env::var(CA_VARIABLE).unwrap_or_default().parse();
+        let ca = ca
+            .map_or_else(of_variable, Ok)
+            .map_err(|why| Failure::Usage(format!("an ID token needs {CA_VARIABLE}: {why}")))?;
+        Ok(Credential::IdToken(Zeroizing::new(text.to_owned()), ca))
+    }
+
+    fn ca(&self) -> CaDigest {
+        match self {
+            Credential::Token(token) => token.ca(),
+            Credential::IdToken(_, ca) => ca.clone(),
+        }
+    }
+}
+
+/// The managers of a swarm, and a credential for it.
+#[derive(Clone)]
+pub struct Remote {
+    managers: Managers,
+    credential: Credential,
+    /// The context that it comes from.
+    context: Option<String>,
+}
+
+impl std::fmt::Debug for Remote {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Remote({:?})", self.managers.all())
+    }
+}
+
+impl Remote {
+    /// `addresses` are separated by commas.
+    pub fn new(addresses: &str, credential: Credential) -> Result<Remote, Failure> {
+        Ok(Remote { managers: Managers::parse(addresses)?, credential, context: None })
+    }
+
+    /// Connects to the first manager that answers. From it the connection learns of the others.
+    pub async fn open(&self, timeout: Duration) -> Result<Connection, Failure> {
+        let (connection, _, identity) = self.sign_in(timeout).await?;
+        if let Some(name) = &self.context {
+            // The command does not depend on it.
+            let _ = Contexts::remember_managers(name, identity.managers);
+        }
+        Ok(connection)
+    }
+
+    async fn sign_in(
+        &self,
+        timeout: Duration,
+    ) -> Result<(Connection, UserToken, GetIdentityResponse), Failure> {
+        let connection = self.managers.connect(Some(&self.credential.ca()), timeout).await?;
+        let token = match &self.credential {
+            Credential::Token(token) => token.clone(),
+            Credential::IdToken(token, _) => {
+                exchange(
+                    &connection,
+                    SignInRequest { id_token: token.to_string(), ..Default::default() },
+                )
+                .await?
+            }
+        };
+        let connection =
+            connection.on_behalf_of(&OnBehalfOf { token: Some(token.clone()), browser: None });
+        let identity = identity(&connection).await?;
+        self.managers.add(&identity.managers);
+        Ok((connection, token, identity))
+    }
+}
+
+/// Exchanges a provider's proof for a token of the swarm.
+async fn exchange(connection: &Connection, request: SignInRequest) -> Result<UserToken, Failure> {
+    let reply = connection
+        .authentication()
+        .sign_in(connection.request(request))
+        .await
+        .map_err(Failure::call("sign in"))?;
+    reply
+        .get_ref()
+        .token
+        .parse()
+        .map_err(|_| Failure::Incomplete { doing: "sign in".to_owned(), missing: "token" })
+}
+
+async fn identity(connection: &Connection) -> Result<GetIdentityResponse, Failure> {
+    let reply =
+        connection.authentication().get_identity(connection.request(GetIdentityRequest {})).await;
+    Ok(reply.map_err(Failure::call("sign in"))?.into_inner())
+}

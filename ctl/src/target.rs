@@ -1,0 +1,138 @@
+//! Which daemon a command talks to: that of a control socket, or any manager of a remote swarm.
+
+use std::{
+    env,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use clap::{ArgMatches, parser::ValueSource};
+use skep_ca::users::TOKEN_PREFIX;
+use skep_client::channel::OnBehalfOf;
+use zeroize::Zeroizing;
+
+use crate::{
+    connect::Connection,
+    errors::Failure,
+    remote::{
+        Credential, Remote,
+        contexts::{Contexts, LOCAL},
+    },
+};
+
+/// Holds a token of a user, or the ID token of a pipeline.
+pub const TOKEN_VARIABLE: &str = "SKEP_TOKEN";
+
+/// They take precedence over the current context.
+pub const TARGET_VARIABLES: [&str; 3] = ["SKEP_HOST", "SKEP_CONTEXT", "SKEP_SOCKET"];
+
+/// The global options that choose the target.
+#[derive(Clone, Debug, Default)]
+pub struct Choice {
+    socket: PathBuf,
+    chosen: Chosen,
+}
+
+#[derive(Clone, Debug, Default)]
+enum Chosen {
+    Socket,
+    Addresses(String),
+    Context(String),
+    #[default]
+    CurrentContext,
+}
+
+/// Where a command connects to.
+#[derive(Clone, Debug)]
+pub enum Target {
+    Socket(PathBuf),
+    Remote(Remote),
+}
+
+/// The value of the token's variable, unless it is empty.
+pub fn token_variable() -> Option<Zeroizing<String>> {
+    env::var(TOKEN_VARIABLE).ok().map(Zeroizing::new).filter(|text| !text.trim().is_empty())
+}
+
+impl Choice {
+    /// Options come before variables, and those before the current context.
+    pub fn of(matches: &ArgMatches) -> Choice {
+        let text = |name| matches.get_one::<String>(name).cloned().unwrap_or_default();
+        let from = |source| match ["address", "context", "socket"]
+            .into_iter()
+            .find(|name| matches.value_source(name) == Some(source))?
+        {
+            "address" => Some(Chosen::Addresses(text("address"))),
+            "context" => Some(Chosen::Context(text("context"))),
+            _ => Some(Chosen::Socket),
+        };
+        let chosen = from(ValueSource::CommandLine).or_else(|| from(ValueSource::EnvVariable));
+        Choice {
+            socket: matches.get_one("socket").cloned().unwrap_or_default(),
+            chosen: chosen.unwrap_or_default(),
+        }
+    }
+
+    /// Reads the contexts and the token, as far as they are needed.
+    pub fn target(self) -> Result<Target, Failure> {
+        let name = match self.chosen {
+            Chosen::Socket => LOCAL.to_owned(),
+            Chosen::Addresses(addresses) => {
+                let token = token_variable().ok_or_else(|| {
+                    Failure::Usage(format!(
+                        "a remote manager needs a token; set {TOKEN_VARIABLE}, or use 'skep login'"
+                    ))
+                })?;
+                return Ok(Target::Remote(Remote::new(
+                    &addresses,
+                    Credential::parse(&token, None)?,
+                )?));
+            }
+            Chosen::Context(name) => name,
+            Chosen::CurrentContext => Contexts::read()?.current().to_owned(),
+        };
+        match name.as_str() {
+            LOCAL => Ok(Target::Socket(self.socket)),
+            name => Contexts::read()?.remote(name).map(Target::Remote),
+        }
+    }
+}
+
+impl Target {
+    /// Connects. Every call then gets `timeout` as its deadline, unless the call says otherwise.
+    pub async fn open(&self, timeout: Duration) -> Result<Connection, Failure> {
+        self.open_as("skep", timeout).await
+    }
+
+    /// Like [`open`](Self::open), with this `user-agent`. A user's token also counts on the control socket.
+    pub async fn open_as(
+        &self,
+        user_agent: &'static str,
+        timeout: Duration,
+    ) -> Result<Connection, Failure> {
+        let socket = match self {
+            Target::Remote(remote) => return remote.open(timeout).await,
+            Target::Socket(socket) => socket,
+        };
+        // The variable may also hold the join token of skepd.
+        let token = token_variable()
+            .filter(|text| text.trim().starts_with(TOKEN_PREFIX))
+            .map(|text| text.parse());
+        let token = token
+            .transpose()
+            .map_err(|why| Failure::Invalid(format!("{TOKEN_VARIABLE}: {why}")))?;
+        Ok(Connection::open_as(user_agent, socket, timeout)
+            .await?
+            .on_behalf_of(&OnBehalfOf { token, browser: None }))
+    }
+
+    /// The control socket, for a command that is about this machine.
+    pub fn socket(&self) -> Result<&Path, Failure> {
+        match self {
+            Target::Socket(socket) => Ok(socket),
+            Target::Remote(_) => Err(Failure::Usage(format!(
+                "this command is about one machine; run it there, with --context {LOCAL}"
+            ))),
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! The commands of users, as they type them.
+
+use std::process::Command;
+
+use skep_proto::{
+    skep::Role,
+    swarmkit::{self, node_ca_client::NodeCaClient},
+};
+use skep_testkit::{
+    released::releases,
+    skepd_process::{Skepd, SkepdOptions},
+    wait,
+};
+
+use super::world::{LIMIT, World};
+use crate::daemon::skepd::{Daemon, SKEP, text};
+
+const STACK: &str = "
+services:
+  web:
+    image: registry.invalid/shop:${TAG:-1}
+    environment: [PASSWORD=hunter2]
+    secrets: [key]
+    volumes: [data:/data]
+    deploy: { update_config: { monitor: 100ms }, rollback_config: { monitor: 100ms } }
+secrets:
+  key: { file: shop.yml }
+volumes:
+  data:
+";
+
+/// Runs commands on the control socket, or with `NAME: ` before them as a remote user. Each must print the text, or with a leading
+/// `!` must not.
+#[track_caller]
+fn check(daemon: &Daemon, steps: &[(&str, &str)]) {
+    for (line, expected) in steps {
+        let command = match line.split_once(": ") {
+            Some((user, command)) => {
+                format!("export SKEP_HOST=$(cat host) SKEP_TOKEN=$(cat {user}); {command}")
+            }
+            None => (*line).to_owned(),
+        };
+        let printed = text(&daemon.run(&format!("{command}; echo \"exit $?\"")));
+        let is_right = expected.strip_prefix('!').map_or(printed.contains(expected), |unwanted| {
+            !printed.contains(unwanted) && printed.ends_with("exit 0\n")
+        });
+        assert!(is_right, "{line}\nshould print {expected:?}, and prints\n{printed}");
+    }
+}
+
+fn with_users() -> Daemon {
+    let daemon = Daemon::with_workers(2);
+    daemon.write("shop.yml", STACK);
+    let create = "for role in viewer operator deployer; do skep user create $role; skep user grant $role $role --stack shop; skep user token $role > $role; done";
+    check(
+        &daemon,
+        &[
+            ("skep audit", "until the swarm has a user"),
+            (create, "!Error"),
+            ("skep status --format '{{.AdvertiseAddr}}' > host", "exit 0"),
+        ],
+    );
+    daemon
+}
+
+#[test]
+fn each_role_does_its_work_and_is_named_as_the_author() {
+    check(
+        &with_users(),
+        &[
+            ("deployer: skep stack deploy -c shop.yml shop", "exit 0"),
+            (
+                "deployer: skep stack deploy -c shop.yml blog",
+                "lacks the permission 'deploy' in stack blog",
+            ),
+            ("deployer: TAG=2 skep stack deploy -c shop.yml shop", "exit 0"),
+            ("deployer: skep service update --detach --env-add A=b shop_web", "exit 0"),
+            ("viewer: skep service inspect shop_web", "!hunter2"),
+            ("viewer: skep service scale shop_web=2", "lacks the permission 'operate'"),
+            ("viewer: skep service logs shop_web", "lacks the permission 'logs'"),
+            ("viewer: skep stack history --format author shop", "deployer\ndeployer\n"),
+            (
+                "viewer: skep stack status shop && skep stack ps shop && skep service explain shop_web && skep node ls && skep doctor",
+                "!Error",
+            ),
+            ("operator: skep service scale shop_web=2", "exit 0"),
+            ("operator: skep service update --force shop_web", "exit 0"),
+            ("operator: skep service logs shop_web", "exit 0"),
+            (
+                "operator: skep service update --image nginx shop_web",
+                "lacks the permission 'deploy'",
+            ),
+            (
+                "skep service inspect shop_web --format '{{.Spec.TaskTemplate.ContainerSpec.Env}}'",
+                "PASSWORD=hunter2",
+            ),
+            ("operator: skep service rollback --to 2 shop_web", "exit 0"),
+            (
+                "viewer: skep service history --format id,author shop_web | xargs",
+                "4 operator 3 deployer 2 deployer 1 deployer",
+            ),
+            ("operator: skep stack rollback --to 1 shop", "exit 0"),
+            ("operator: skep stack rm shop", "lacks the permission 'deploy'"),
+            ("deployer: skep swarm join-token manager", "lacks the permission 'administer'"),
+            ("deployer: skep swarm leave --force", "about one machine"),
+            ("deployer: skep stack rm shop", "exit 0"),
+            (
+                "skep audit --user deployer --format '{{.Source}} {{.Action}} {{.Object}} {{.Result}}'",
+                "remote:127.0.0.1 SubmitDeployment blog refused",
+            ),
+            (
+                "skep audit --stack shop --format '{{.User}} {{.Action}} {{.Object}} {{.Result}}'",
+                "operator RestoreRevision shop_web (revision 2) ok",
+            ),
+            ("cat skep-dev-*/manager-1/state/audit/*", "!hunter2"),
+            ("cat skep-dev-*/manager-1/state/audit/*", "!SKEPTKN"),
+        ],
+    );
+}
+
+#[test]
+fn a_login_is_a_context() {
+    check(
+        &with_users(),
+        &[
+            ("echo nonsense | skep login $(cat host)", "a token begins with SKEPTKN-1-"),
+            (
+                "printf '\\357\\273\\277%s\\r\\n' $(cat viewer) | skep login --name shop $(cat host)",
+                "Logged in as viewer (viewer of shop)",
+            ),
+            ("stat -c %a .config/skep/contexts.json", "600"),
+            ("skep whoami", "root"),
+            ("unset SKEP_SOCKET; skep whoami", "viewer of shop"),
+            ("skep --context shop user ls", "lacks the permission 'administer'"),
+            (
+                "skep user revoke viewer --credential $(skep user inspect viewer | sed -n 's/.*\"ID\". \"\\(.*\\)\",/\\1/p')",
+                "exit 0",
+            ),
+            ("skep --context shop service ls", "was revoked"),
+            (
+                "skep --context shop logout && skep --context shop whoami",
+                "context shop is logged out",
+            ),
+            ("skep context rm shop && skep context ls -q", "local\nexit 0"),
+            ("SKEP_TOKEN=$(cat operator) skep whoami", "operator of shop"),
+            ("SKEP_HOST=$(cat host) skep service ls", "set SKEP_TOKEN"),
+            (
+                "operator: SKEP_TOKEN=$(sed 's/-1-\\(.\\{9\\}\\).\\{8\\}/-1-\\1aaaaaaaa/' operator) skep service ls",
+                "not from the CA of your token",
+            ),
+        ],
+    );
+}
+
+fn skep(variables: &[(&str, &str)], words: &str) -> Result<String, String> {
+    let output = Command::new(SKEP)
+        .env_clear()
+        .envs(variables.iter().copied())
+        .envs(skep_testkit::command::NO_IMAGE_LOOKUPS)
+        .args(words.split(' '))
+        .output()
+        .unwrap();
+    let printed = text(&output) + &String::from_utf8_lossy(&output.stderr);
+    if output.status.success() { Ok(printed) } else { Err(printed) }
+}
+
+const CREATE: &str =
+    "service create --detach --label com.docker.stack.namespace=own --name own_web nginx";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_context_outlives_its_manager_and_the_audit_log_is_merged() {
+    let mut world = World::start(3).await;
+    let (home, token) = (tempfile::tempdir().unwrap(), world.user_with(Role::Deployer).await);
+    let home = [("HOME", home.path().to_str().unwrap())];
+    skep(
+        &[home[0], ("SKEP_TOKEN", token.expose())],
+        &format!("login {}", world.cluster.managers[0].addr()),
+    )
+    .unwrap();
+    world.cluster.managers[0].kill();
+    world.cluster.leader().await.unwrap();
+    wait::until("a write", LIMIT, async || skep(&home, CREATE)).await.unwrap();
+
+    let audit = format!(
+        "--socket {} audit --format {{{{.Manager}}}}:{{{{.Action}}}}",
+        world.cluster.managers[2].control().display()
+    );
+    let partial = skep(&[], &audit).unwrap();
+    assert!(
+        partial.contains(":CreateService") && partial.contains("its records are missing"),
+        "{partial}"
+    );
+    world.cluster.managers[0].restart().await.unwrap();
+    let is_whole = |printed: String| {
+        (printed.starts_with("manager-1:CreateUser") && printed.contains(":CreateService"))
+            .then_some(())
+            .ok_or(printed)
+    };
+    wait::until("all records", LIMIT, async || skep(&[], &audit).and_then(is_whole)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_cannot_write_while_an_older_manager_is_a_member() {
+    for release in releases() {
+        let world = World::start(2).await;
+        let (token, first) = (world.user_with(Role::Deployer).await, &world.cluster.managers[0]);
+        world.objects("other").await;
+        let older = Skepd::start(SkepdOptions::new(release.skepd(), "older")).await.unwrap();
+        older.join(first, &first.keys().await.unwrap().manager_join_token).await.unwrap();
+        first.wait_until_ready(3, 3).await.unwrap();
+        let addr = first.addr().to_string();
+        let user = [("SKEP_HOST", addr.as_str()), ("SKEP_TOKEN", token.expose())];
+        let root =
+            |words: &str| skep(&[], &format!("--socket {} {words}", first.control().display()));
+        for leader in ["manager-2", "older"] {
+            root(&format!("raft transfer {leader}")).unwrap();
+            assert!(
+                skep(&user, CREATE).unwrap_err().contains("cannot enforce the rights of users"),
+                "{}",
+                release.name()
+            );
+            assert_eq!(skep(&user, "service ls -q").unwrap(), "");
+        }
+        assert!(root("user create late").unwrap_err().contains("stock or older"));
+        root("node demote older").unwrap();
+        wait::until("a write", LIMIT, async || skep(&user, CREATE)).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_join_tokens_are_throttled_and_right_ones_are_not() {
+    let world = World::start(1).await;
+    let first = &world.cluster.managers[0];
+    let dial = skep_ca::connect::Dial::new(
+        skep_ca::tls::unverified_client_config(),
+        skep_ca::PeerName::Ca,
+    );
+    let client = NodeCaClient::new(dial.connect(&first.addr().to_string()).await.unwrap());
+    let request = swarmkit::IssueNodeCertificateRequest {
+        csr: "csr".into(),
+        token: "wrong".to_owned(),
+        ..Default::default()
+    };
+    let refuse =
+        async || client.clone().issue_node_certificate(request.clone()).await.unwrap_err().code();
+    assert_eq!(refuse().await, tonic::Code::InvalidArgument);
+    let codes = futures::future::join_all((0..200).map(|_| refuse())).await;
+    assert!(codes.contains(&tonic::Code::ResourceExhausted));
+    let joiner =
+        Skepd::start(SkepdOptions::new(crate::daemon::skepd::programs().join("skepd"), "worker"))
+            .await
+            .unwrap();
+    joiner.join(first, &first.keys().await.unwrap().worker_join_token).await.unwrap();
+}

@@ -1,0 +1,80 @@
+//! A client's part of a sign-in with a browser. The manager talks to the provider.
+
+use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
+use percent_encoding::percent_decode_str;
+use skep_ca::users::credential_digest;
+use skep_proto::skep::{GetSignInUrlRequest, SignInRequest};
+
+/// One sign-in. Its state, nonce and code verifier all follow from its secret.
+pub struct Attempt {
+    pub provider: String,
+    /// Where the provider sends the browser back to.
+    pub redirect_uri: String,
+    pub secret: String,
+}
+
+impl Attempt {
+    /// An attempt with a new secret.
+    pub fn new(provider: String, redirect_uri: String) -> Attempt {
+        Attempt {
+            provider,
+            redirect_uri,
+            secret: BASE64_URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>()),
+        }
+    }
+
+    /// Asks for the provider's page.
+    pub fn url_request(&self) -> GetSignInUrlRequest {
+        GetSignInUrlRequest {
+            provider: self.provider.clone(),
+            redirect_uri: self.redirect_uri.clone(),
+            state: self.derived("state"),
+            nonce: self.derived("nonce"),
+            code_challenge: hashed(&self.derived("verifier")),
+        }
+    }
+
+    /// Whether a browser that returns with this query was sent by this attempt.
+    pub fn is_own(&self, query: &str) -> bool {
+        parameter(query, "state") == Some(self.derived("state"))
+    }
+
+    /// The request that completes the sign-in, from the query with which the browser has returned.
+    pub fn sign_in_request(&self, query: &str) -> Result<SignInRequest, String> {
+        if !self.is_own(query) {
+            return Err("this answer belongs to another sign-in; try again".to_owned());
+        }
+        let Some(code) = parameter(query, "code") else {
+            let why = parameter(query, "error_description").or_else(|| parameter(query, "error"));
+            return Err(format!(
+                "provider {} refused the sign-in: {}",
+                self.provider,
+                why.unwrap_or_default()
+            ));
+        };
+        Ok(SignInRequest {
+            id_token: String::new(),
+            provider: self.provider.clone(),
+            code,
+            code_verifier: self.derived("verifier"),
+            redirect_uri: self.redirect_uri.clone(),
+            nonce: self.derived("nonce"),
+        })
+    }
+
+    fn derived(&self, purpose: &str) -> String {
+        hashed(&format!("{purpose} {}", self.secret))
+    }
+}
+
+fn hashed(text: &str) -> String {
+    BASE64_URL_SAFE_NO_PAD.encode(credential_digest(text.as_bytes()))
+}
+
+fn parameter(query: &str, name: &str) -> Option<String> {
+    let value = query
+        .trim_start_matches('?')
+        .split('&')
+        .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))?;
+    Some(percent_decode_str(&value.replace('+', " ")).decode_utf8_lossy().into_owned())
+}

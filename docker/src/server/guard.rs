@@ -1,0 +1,101 @@
+//! Asks the daemon who may make a request, and answers it with the rights of that client.
+
+use std::sync::Arc;
+
+use axum::{
+    extract::Request,
+    response::{IntoResponse as _, Response},
+};
+use futures::future::BoxFuture;
+use http::{Method, StatusCode, request::Parts};
+use parking_lot::Mutex;
+use skep_client::identity::Identity;
+use skep_proto::roles::Permission;
+use tonic::Status;
+
+use super::{Context, Server, engine::FromEngine, error::ApiError, permissions, stock_swarm};
+
+/// Decides about the requests of a listener or a connection.
+pub trait Guard: Send + Sync + 'static {
+    /// Authenticates a request, and checks that its client has the permission in some stack.
+    fn admit<'a>(
+        &'a self,
+        head: &'a Parts,
+        permission: Permission,
+    ) -> BoxFuture<'a, Result<Admission, Status>>;
+
+    /// Tells of a change that the paired engine has answered. It made no call to the daemon.
+    fn passed_to_engine(&self, client: &Admission, method: &Method, path: &str, status: StatusCode);
+}
+
+/// A client that may make its request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Admission {
+    pub identity: Identity,
+    /// Only administrators reach the paired engine.
+    pub is_admin: bool,
+}
+
+/// A guard, and the server for the client that it admitted last.
+pub(super) struct Guarded {
+    guard: Box<dyn Guard>,
+    last: Mutex<Option<(Admission, Server)>>,
+}
+
+impl Server {
+    /// The same server, whose requests pass this guard.
+    #[must_use]
+    pub fn with_guard(self, guard: impl Guard) -> Server {
+        Server {
+            guarded: Some(Arc::new(Guarded { guard: Box::new(guard), last: Mutex::default() })),
+            ..self
+        }
+    }
+
+    /// Routes a request that its guard admits.
+    pub(super) async fn route(self, request: Request) -> Response {
+        let Some(guarded) = self.guarded.clone() else {
+            return stock_swarm::route(&self.context, self.router, request).await;
+        };
+        let (head, body) = request.into_parts();
+        let client = match guarded
+            .guard
+            .admit(&head, permissions::needed(&head.method, head.uri.path()))
+            .await
+        {
+            Ok(client) => client,
+            Err(refusal) => return ApiError::of_daemon(refusal).into_response(),
+        };
+        let change = (!head.method.is_safe()).then(|| (head.method.clone(), head.uri.clone()));
+        let server = if client.identity == Identity::Root {
+            self
+        } else {
+            guarded.server_for(&client, &self.context)
+        };
+        let response =
+            stock_swarm::route(&server.context, server.router, Request::from_parts(head, body))
+                .await;
+        if let Some((method, uri)) =
+            change.filter(|_| response.extensions().get::<FromEngine>().is_some())
+        {
+            guarded.guard.passed_to_engine(&client, &method, uri.path(), response.status());
+        }
+        response
+    }
+}
+
+impl Guarded {
+    fn server_for(&self, client: &Admission, context: &Context) -> Server {
+        let mut last = self.last.lock();
+        if let Some((_, server)) = last.as_ref().filter(|(known, _)| known == client) {
+            return server.clone();
+        }
+        let server = Server::of(Context {
+            backend: context.backend.clone().with_identity(client.identity.clone()),
+            engine: context.engine.clone().filter(|_| client.is_admin),
+            ..context.clone()
+        });
+        *last = Some((client.clone(), server.clone()));
+        server
+    }
+}

@@ -1,0 +1,25 @@
+//! What users may call, write and see. Everything here is a pure function of the store.
+//!
+//! An identity and the store give a [`Principal`] with its grants. [`rules`] has a row for each rpc: the permission that it needs,
+//! how its [`Request`] is checked, and how its replies are filtered. [`spec`] has the allow-list for what a deployer writes, and
+//! [`policy`] the exceptions that administrators make from it.
+
+#![forbid(unsafe_code)]
+
+mod operate;
+pub mod policy;
+mod principal;
+mod redact;
+mod refusal;
+mod replies;
+mod requests;
+pub mod rules;
+mod scope;
+pub mod spec;
+mod targets;
+
+pub use principal::Principal;
+pub use refusal::Refusal;
+pub use requests::{Request, spec_to_store};
+pub use scope::Scope;
+pub use targets::Target;

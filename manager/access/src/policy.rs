@@ -1,0 +1,314 @@
+//! The exceptions that administrators make for a stack: `KIND=VALUE`, or the name of a feature.
+
+use std::{fmt, ops::RangeInclusive, path::Path, str::FromStr};
+
+use skep_input::quantities::{cpus_text, memory_bytes, memory_text, nano_cpus};
+use skep_store::{Kind, Tables};
+
+/// The longest exception.
+const EXCEPTION_BYTES_MAX: usize = 512;
+
+/// The replicas of a service, unless the policy says otherwise.
+const DEFAULT_REPLICAS_MAX: u64 = 100;
+
+/// Something that is allowed as a whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    /// Constraints that choose nodes, and global modes.
+    Placement,
+    /// Sysctls, ulimits, a lower OOM score and the isolation.
+    Sysctls,
+    /// Generic resources, and NVIDIA's variables.
+    Devices,
+    /// All log drivers and their options.
+    LogDrivers,
+    /// Subnets and addresses of its own choice.
+    Subnets,
+    /// All labels of reverse proxies.
+    ProxyLabels,
+    /// Prometheus queries of canaries.
+    Queries,
+    /// The discovery socket, which shows all stacks.
+    Discovery,
+}
+
+const FEATURES: [(Feature, &str); 8] = [
+    (Feature::Placement, "placement"),
+    (Feature::Sysctls, "sysctls"),
+    (Feature::Devices, "devices"),
+    (Feature::LogDrivers, "log-drivers"),
+    (Feature::Subnets, "subnets"),
+    (Feature::ProxyLabels, "proxy-labels"),
+    (Feature::Queries, "queries"),
+    (Feature::Discovery, "discovery"),
+];
+
+/// One exception.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Exception {
+    /// Exactly this path. Below a writable one, a container could put a link to anywhere.
+    Bind {
+        path: String,
+        is_read_only: bool,
+    },
+    /// A network, secret, config or volume of others, by its name.
+    Shared(Kind, String),
+    /// Published ports; 0 for those that the managers choose.
+    Ports(RangeInclusive<u32>),
+    /// A host name in the rules of a proxy; `*.example.org` stands for one label before it.
+    Host(String),
+    /// A capability, without `CAP_`.
+    Capability(String),
+    /// An image repository that others pull with credentials.
+    Image(String),
+    Feature(Feature),
+    /// The most replicas of a service.
+    Replicas(u64),
+    /// Each task must have a CPU limit of at most this.
+    Cpus(i64),
+    /// Each task must have a memory limit of at most this.
+    Memory(i64),
+}
+
+/// A capability as the kernel's headers name it, without the prefix.
+pub(crate) fn capability(text: &str) -> String {
+    text.trim().to_ascii_uppercase().trim_start_matches("CAP_").to_owned()
+}
+
+impl Exception {
+    /// Whether a policy can have only one of the two.
+    pub fn replaces(&self, other: &Exception) -> bool {
+        match (self, other) {
+            (Exception::Bind { path, .. }, Exception::Bind { path: other, .. }) => {
+                Path::new(path) == Path::new(other)
+            }
+            (Exception::Replicas(_), Exception::Replicas(_))
+            | (Exception::Cpus(_), Exception::Cpus(_))
+            | (Exception::Memory(_), Exception::Memory(_)) => true,
+            _ => self == other,
+        }
+    }
+}
+
+impl FromStr for Exception {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Exception, String> {
+        if text.len() > EXCEPTION_BYTES_MAX || text.contains(char::is_control) {
+            return Err(format!("write one line of at most {EXCEPTION_BYTES_MAX} bytes"));
+        }
+        let (kind, value) = text.split_once('=').unwrap_or((text, ""));
+        let (kind, value) = (kind.trim().to_ascii_lowercase(), value.trim());
+        let shared = |kind| Ok(Exception::Shared(kind, value.to_owned()));
+        match kind.as_str() {
+            _ if value.is_empty() => FEATURES
+                .iter()
+                .find(|(_, name)| *name == kind)
+                .map(|(feature, _)| Exception::Feature(*feature))
+                .ok_or_else(expected),
+            "bind" => bind(value),
+            "network" => shared(Kind::Network),
+            "secret" => shared(Kind::Secret),
+            "config" => shared(Kind::Config),
+            "volume" => shared(Kind::Volume),
+            "port" => ports(value).ok_or_else(|| "write port=8080 or port=8000-8099".to_owned()),
+            "host" if is_host_name(value.strip_prefix("*.").unwrap_or(value)) => {
+                Ok(Exception::Host(value.to_ascii_lowercase()))
+            }
+            "host" => Err("write host=shop.example.org or host=*.shop.example.org".to_owned()),
+            "capability" => Ok(Exception::Capability(capability(value))),
+            "image" => crate::spec::repository(value)
+                .map(Exception::Image)
+                .ok_or_else(|| "write image=registry.example.org/team/app".to_owned()),
+            "replicas" => {
+                value.parse().map(Exception::Replicas).map_err(|_| "write replicas=500".to_owned())
+            }
+            "cpus" => nano_cpus(value).map(Exception::Cpus),
+            "memory" => memory_bytes(value).map(Exception::Memory),
+            _ => Err(expected()),
+        }
+    }
+}
+
+fn expected() -> String {
+    format!(
+        "write KIND=VALUE with bind, network, secret, config, volume, port, host, capability, image, replicas, cpus or memory, or one of {}",
+        FEATURES.map(|(_, name)| name).join(", ")
+    )
+}
+
+fn bind(value: &str) -> Result<Exception, String> {
+    let (path, is_read_only) =
+        value.strip_suffix(":ro").map_or((value, false), |path| (path, true));
+    match path.starts_with('/') && !path.contains([':', '{', '*']) {
+        true => Ok(Exception::Bind { path: path.to_owned(), is_read_only }),
+        false => {
+            Err("write one path of the host, as in bind=/srv/shop or bind=/etc/localtime:ro"
+                .to_owned())
+        }
+    }
+}
+
+fn ports(value: &str) -> Option<Exception> {
+    let (first, last) = value.split_once('-').unwrap_or((value, value));
+    let (first, last): (u16, u16) = (first.parse().ok()?, last.parse().ok()?);
+    (first <= last).then(|| Exception::Ports(first.into()..=last.into()))
+}
+
+fn is_host_name(text: &str) -> bool {
+    text.split('.').all(is_dns_label)
+}
+
+fn is_dns_label(text: &str) -> bool {
+    !text.is_empty()
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+}
+
+impl fmt::Display for Exception {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Exception::Bind { path, is_read_only } => {
+                write!(f, "bind={path}{}", if *is_read_only { ":ro" } else { "" })
+            }
+            Exception::Shared(kind, name) => write!(f, "{kind}={name}"),
+            Exception::Ports(ports) if ports.start() == ports.end() => {
+                write!(f, "port={}", ports.start())
+            }
+            Exception::Ports(ports) => write!(f, "port={}-{}", ports.start(), ports.end()),
+            Exception::Host(name) => write!(f, "host={name}"),
+            Exception::Capability(name) => write!(f, "capability={name}"),
+            Exception::Image(name) => write!(f, "image={name}"),
+            Exception::Feature(feature) => f.write_str(
+                FEATURES.iter().find(|(own, _)| own == feature).map_or("", |(_, name)| name),
+            ),
+            Exception::Replicas(count) => write!(f, "replicas={count}"),
+            Exception::Cpus(nanos) => write!(f, "cpus={}", cpus_text(*nanos)),
+            Exception::Memory(bytes) => {
+                write!(f, "memory={}", memory_text(*bytes).replace(' ', ""))
+            }
+        }
+    }
+}
+
+/// The exceptions of a stack. Those of a later version allow nothing.
+pub(crate) struct Policy(Vec<Exception>);
+
+impl Policy {
+    pub fn of(tables: &Tables, stack: &str) -> Policy {
+        Policy(
+            skep_resources::users::policy(tables, stack)
+                .exceptions
+                .iter()
+                .filter_map(|text| text.parse().ok())
+                .collect(),
+        )
+    }
+
+    /// Whether an exception includes this one.
+    pub fn allows(&self, needed: &Exception) -> bool {
+        self.0.iter().any(|own| match (own, needed) {
+            (Exception::Bind { is_read_only: only, .. }, Exception::Bind { is_read_only, .. }) => {
+                own.replaces(needed) && (*is_read_only || !only)
+            }
+            (Exception::Ports(own), Exception::Ports(needed)) => {
+                own.contains(needed.start()) && own.contains(needed.end())
+            }
+            (Exception::Host(own), Exception::Host(needed)) => {
+                let below = own.strip_prefix('*').and_then(|domain| needed.strip_suffix(domain));
+                own == needed || below.is_some_and(is_dns_label)
+            }
+            _ => own == needed,
+        })
+    }
+
+    pub fn shares(&self, kind: Kind, name: &str) -> bool {
+        self.allows(&Exception::Shared(kind, name.to_owned()))
+    }
+
+    pub fn replicas_max(&self) -> u64 {
+        self.0
+            .iter()
+            .find_map(|own| if let Exception::Replicas(count) = own { Some(*count) } else { None })
+            .unwrap_or(DEFAULT_REPLICAS_MAX)
+    }
+
+    pub fn nano_cpus_max(&self) -> Option<i64> {
+        self.0
+            .iter()
+            .find_map(|own| if let Exception::Cpus(nanos) = own { Some(*nanos) } else { None })
+    }
+
+    pub fn memory_bytes_max(&self) -> Option<i64> {
+        self.0
+            .iter()
+            .find_map(|own| if let Exception::Memory(bytes) = own { Some(*bytes) } else { None })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exceptions_read_back_as_they_are_written() {
+        for text in [
+            "bind=/srv/shop",
+            "bind=/etc/localtime:ro",
+            "Network = proxy",
+            "volume=data",
+            "port=80",
+            "port=8000-8099",
+            "host=*.Example.org",
+            "capability=cap_net_admin",
+            "image=registry.example.org/a/b:1",
+            "image=nginx",
+            "replicas=5",
+            "cpus=0.5",
+            "memory=1536m",
+            "PLACEMENT",
+        ] {
+            let exception: Exception = text.parse().unwrap();
+            assert_eq!(exception.to_string().parse(), Ok(exception), "{text}");
+        }
+        for text in [
+            "",
+            "bind",
+            "bind=srv",
+            "bind=/a:/b",
+            "port=9-1",
+            "port=70000",
+            "host=*",
+            "placement=yes",
+            "root",
+        ] {
+            assert!(text.parse::<Exception>().unwrap_err().starts_with("write"), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_exception_allows_no_more_than_it_names() {
+        let policy = Policy(
+            ["bind=/srv/a", "bind=/etc/b:ro", "host=*.shop.org", "port=80-90"]
+                .map(|text| text.parse().unwrap())
+                .into(),
+        );
+        let allows = |text: &str| policy.allows(&text.parse().unwrap());
+        for text in
+            ["bind=/srv/a/", "bind=/srv/a:ro", "bind=/etc/b:ro", "host=www.shop.org", "port=90"]
+        {
+            assert!(allows(text), "{text}");
+        }
+        for text in [
+            "bind=/srv/a/link",
+            "bind=/srv/a/..",
+            "bind=/srv/ab",
+            "bind=/etc/b",
+            "host=shop.org",
+            "host=myshop.org",
+            "host=a.b.shop.org",
+            "port=91",
+        ] {
+            assert!(!allows(text), "{text}");
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! Filters the replies of each rpc for a user who is no administrator.
+
+use skep_proto::{
+    roles::Permission::{Deploy, Discover, View},
+    skep::{self, AddressHolderKind, PlacementExplanation, TaskSummary},
+    swarmkit::{self, Network, Task, WatchActionKind, watch_message::Event},
+};
+use skep_store::Kind;
+
+use crate::{
+    Refusal, Scope,
+    redact::{self, Tasks, Visible},
+    scope::stack_of_task,
+};
+
+/// A message that a user receives.
+pub(crate) trait Reply: prost::Message + Default + Clone + 'static {
+    /// Removes what the user may not see. Returns whether anything is left to send.
+    fn filter(&mut self, scope: &Scope<'_>) -> Result<bool, Refusal>;
+}
+
+/// Replies with one object. One that the user may not see does not exist.
+macro_rules! one {
+    ($($Reply:ty: $field:ident, $kind:ident;)*) => {$(
+        impl Reply for $Reply {
+            fn filter(&mut self, scope: &Scope<'_>) -> Result<bool, Refusal> {
+                match self.$field.take_if(|object| !object.show(scope)) {
+                    Some(hidden) => Err(Refusal::NotFound { kind: Kind::$kind, id: hidden.id }),
+                    None => Ok(true),
+                }
+            }
+        }
+    )*};
+}
+
+one! {
+    swarmkit::GetNodeResponse: node, Node;
+    swarmkit::GetTaskResponse: task, Task;
+    swarmkit::GetServiceResponse: service, Service;
+    swarmkit::CreateServiceResponse: service, Service;
+    swarmkit::UpdateServiceResponse: service, Service;
+    swarmkit::GetNetworkResponse: network, Network;
+    swarmkit::GetClusterResponse: cluster, Cluster;
+    swarmkit::GetSecretResponse: secret, Secret;
+    swarmkit::GetConfigResponse: config, Config;
+    skep::RestoreRevisionResponse: service, Service;
+}
+
+/// Replies that are changed in place, and always sent.
+macro_rules! changed {
+    ($($Reply:ty: |$reply:ident, $scope:ident| $change:expr;)*) => {$(
+        impl Reply for $Reply {
+            fn filter(&mut self, $scope: &Scope<'_>) -> Result<bool, Refusal> {
+                let $reply = self;
+                $change;
+                Ok(true)
+            }
+        }
+    )*};
+}
+
+changed! {
+    swarmkit::ListNodesResponse: |reply, scope| retain(&mut reply.nodes, scope);
+    swarmkit::ListServicesResponse: |reply, scope| retain(&mut reply.services, scope);
+    swarmkit::ListNetworksResponse: |reply, scope| retain(&mut reply.networks, scope);
+    swarmkit::ListClustersResponse: |reply, scope| retain(&mut reply.clusters, scope);
+    swarmkit::ListSecretsResponse: |reply, scope| retain(&mut reply.secrets, scope);
+    swarmkit::ListConfigsResponse: |reply, scope| retain(&mut reply.configs, scope);
+    swarmkit::ListResourcesResponse: |reply, scope| retain(&mut reply.resources, scope);
+    swarmkit::ListTasksResponse: |reply, scope| tasks(&mut reply.tasks, scope);
+    swarmkit::ListServiceStatusesResponse: |reply, scope| statuses(reply, scope);
+    skep::CanariesResponse: |reply, scope| retain(&mut reply.services, scope);
+    skep::ListRevisionsResponse: |reply, scope| revisions(reply, scope);
+    skep::WaitDeploymentResponse: |reply, scope| reply.deployment.take_if(|deployment| !deployment.show(scope));
+    skep::DeploymentPlan: |reply, scope| deployment_plan(reply, scope);
+    skep::ExplainResponse: |reply, scope| explanation(reply, scope);
+    skep::PlanResponse: |reply, scope| placements(reply.placement.iter_mut(), reply.notes.iter_mut(), scope);
+    skep::ListMovesResponse: |reply, scope| moves(reply, scope);
+    skep::NetworkUsageResponse: |reply, scope| usage(reply, scope);
+    skep::NetworkShortagesResponse: |reply, scope| if !scope.may(Discover, None) { *reply = Default::default() };
+    skep::DiagnoseResponse: |reply, scope| diagnosis(reply, scope);
+}
+
+fn retain(objects: &mut Vec<impl Visible>, scope: &Scope<'_>) {
+    objects.retain_mut(|object| object.show(scope));
+}
+
+fn tasks(tasks: &mut Vec<Task>, scope: &Scope<'_>) {
+    let mut redacted = Tasks::default();
+    tasks.retain_mut(|task| redacted.show(task, scope));
+}
+
+/// Clients match the statuses to their request by position.
+fn statuses(reply: &mut swarmkit::ListServiceStatusesResponse, scope: &Scope<'_>) {
+    for status in reply
+        .statuses
+        .iter_mut()
+        .filter(|status| !scope.may_for_service(Discover, &status.service_id))
+    {
+        (status.desired_tasks, status.running_tasks, status.completed_tasks) = (0, 0, 0);
+    }
+}
+
+fn revisions(reply: &mut skep::ListRevisionsResponse, scope: &Scope<'_>) {
+    for revision in &mut reply.revisions {
+        let may_deploy = scope.may_for_service(Deploy, &revision.service_id);
+        revision.spec.iter_mut().for_each(|spec| redact::spec(spec, may_deploy));
+    }
+}
+
+fn deployment_plan(plan: &mut skep::DeploymentPlan, scope: &Scope<'_>) {
+    plan.deployment.take_if(|deployment| !deployment.show(scope));
+    plan.warnings.iter_mut().for_each(|text| scope.scrub(text));
+    let may_deploy = plan
+        .deployment
+        .as_ref()
+        .is_some_and(|deployment| scope.may(Deploy, Some(&deployment.stack)));
+    let specs =
+        plan.services.iter_mut().flat_map(|change| change.old.iter_mut().chain(&mut change.new));
+    specs.for_each(|spec| redact::spec(spec, may_deploy));
+    if !may_deploy {
+        let payloads = plan
+            .payloads
+            .iter_mut()
+            .flat_map(|change| change.old.iter_mut().chain(&mut change.new));
+        payloads.for_each(|payload| payload.data.clear());
+    }
+}
+
+fn explanation(reply: &mut skep::ExplainResponse, scope: &Scope<'_>) {
+    let of_tasks = reply.tasks.iter_mut().flat_map(|task| {
+        task.hints.iter_mut().chain([&mut task.reason, &mut task.message, &mut task.err])
+    });
+    placements(reply.placements.iter_mut(), reply.notes.iter_mut().chain(of_tasks), scope);
+}
+
+/// The reasons against a node may name the services that are in the way.
+fn placements<'r>(
+    placements: impl Iterator<Item = &'r mut PlacementExplanation>,
+    texts: impl Iterator<Item = &'r mut String>,
+    scope: &Scope<'_>,
+) {
+    texts.for_each(|text| scope.scrub(text));
+    for placement in placements {
+        let rejections = placement.rejections.iter_mut();
+        let details = rejections.flat_map(|rejection| {
+            rejection.nodes.iter_mut().map(|node| &mut node.detail).chain([&mut rejection.hint])
+        });
+        details.chain(&mut placement.hints).for_each(|text| scope.scrub(text));
+    }
+}
+
+fn moves(reply: &mut skep::ListMovesResponse, scope: &Scope<'_>) {
+    reply.moves.retain(|planned| scope.may_for_service(View, &planned.service_id));
+    reply.moves.iter_mut().for_each(|planned| scope.scrub(&mut planned.waits_for));
+    if !scope.may(View, None) {
+        reply.moves_total = reply.moves.len() as u64;
+    }
+}
+
+fn usage(reply: &mut skep::NetworkUsageResponse, scope: &Scope<'_>) {
+    reply.networks.retain(|usage| {
+        scope.find::<Network>(&usage.network_id).is_ok_and(|network| scope.sees_network(network))
+    });
+    for usage in &mut reply.networks {
+        scope.scrub(&mut usage.waits);
+        usage.holders.retain(|holder| match holder.kind() {
+            AddressHolderKind::Service => scope.may_for_service(View, &holder.id),
+            AddressHolderKind::Task
+            | AddressHolderKind::Container
+            | AddressHolderKind::Unspecified => scope.task(View, &holder.id).is_ok(),
+            AddressHolderKind::Gateway | AddressHolderKind::Reserved | AddressHolderKind::Node => {
+                true
+            }
+        });
+    }
+}
+
+/// The reports have the managers' logs. Who sees only some stacks gets the findings that are about nothing else.
+fn diagnosis(reply: &mut skep::DiagnoseResponse, scope: &Scope<'_>) {
+    reply.managers.clear();
+    if scope.may(View, None) {
+        return;
+    }
+    let is_own = |id: &String| {
+        scope.may_for_service(View, id)
+            || scope.find::<Task>(id).is_ok_and(|task| scope.may(View, stack_of_task(task)))
+    };
+    reply.findings.retain(|finding| finding.object_ids.iter().any(is_own));
+    for finding in &mut reply.findings {
+        finding.object_ids.retain(is_own);
+        finding.commands.retain(|command| {
+            let mut scrubbed = command.clone();
+            scope.scrub(&mut scrubbed);
+            scrubbed == *command
+        });
+        scope.scrub(&mut finding.what);
+        scope.scrub(&mut finding.advice);
+    }
+}
+
+impl Visible for Event {
+    fn show(&mut self, scope: &Scope<'_>) -> bool {
+        let show = |object: &mut swarmkit::Object| {
+            object.object.as_mut().is_some_and(|object| object.show(scope))
+        };
+        self.old_object.take_if(|old| !show(old));
+        self.object.as_mut().is_some_and(show)
+    }
+}
+
+/// The empty message at the start of a watch is sent; one that becomes empty is not.
+impl Reply for swarmkit::WatchMessage {
+    fn filter(&mut self, scope: &Scope<'_>) -> Result<bool, Refusal> {
+        let is_first = self.events.is_empty();
+        retain(&mut self.events, scope);
+        Ok(is_first || !self.events.is_empty())
+    }
+}
+
+impl Visible for TaskSummary {
+    fn show(&mut self, scope: &Scope<'_>) -> bool {
+        if scope.may_for_service(Discover, &self.service_id) {
+            return true;
+        }
+        // Nothing says any more which stack the task of a removed service was in.
+        let is_orphan = scope.find::<swarmkit::Service>(&self.service_id).is_err();
+        *self = TaskSummary {
+            action: self.action,
+            id: std::mem::take(&mut self.id),
+            ..Default::default()
+        };
+        is_orphan && self.action() == WatchActionKind::WatchActionRemove
+    }
+}
+
+impl Reply for skep::WatchSummariesResponse {
+    fn filter(&mut self, scope: &Scope<'_>) -> Result<bool, Refusal> {
+        let is_empty = |message: &Self| message.events.is_empty() && message.tasks.is_empty();
+        let is_first = is_empty(self);
+        retain(&mut self.events, scope);
+        retain(&mut self.tasks, scope);
+        Ok(is_first || !is_empty(self))
+    }
+}

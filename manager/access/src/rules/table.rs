@@ -1,0 +1,169 @@
+//! The rule of each rpc. A test fails for a method without one, and users cannot call it.
+
+use std::{collections::HashMap, sync::LazyLock};
+
+use skep_proto::{
+    roles::Permission::{self, Administer, Deploy, Discover, Logs, Operate, View},
+    skep, swarmkit,
+};
+
+use super::{Need, Rule};
+
+fn needs(permission: Permission) -> Rule {
+    Rule::new(Need::Somewhere(permission))
+}
+
+fn admin() -> Rule {
+    Rule::new(Need::Everywhere(Administer))
+}
+
+macro_rules! rules {
+    ($($service:literal { $($method:ident => $rule:expr;)* })*) => {
+        pub(super) static RULES: LazyLock<HashMap<&str, Rule>> =
+            LazyLock::new(|| HashMap::from([$($((concat!("/", $service, "/", stringify!($method)), $rule),)*)*]));
+    };
+}
+
+rules! {
+    "docker.swarmkit.v1.Control" {
+        GetNode => needs(Discover).filters::<swarmkit::GetNodeResponse>();
+        ListNodes => needs(Discover).filters::<swarmkit::ListNodesResponse>();
+        UpdateNode => admin().names::<swarmkit::UpdateNodeRequest>();
+        RemoveNode => admin().names::<swarmkit::RemoveNodeRequest>();
+        GetTask => needs(Discover).filters::<swarmkit::GetTaskResponse>();
+        ListTasks => needs(Discover).filters::<swarmkit::ListTasksResponse>();
+        RemoveTask => needs(Operate).checks::<swarmkit::RemoveTaskRequest>();
+        GetService => needs(Discover).filters::<swarmkit::GetServiceResponse>();
+        ListServices => needs(Discover).filters::<swarmkit::ListServicesResponse>();
+        ListServiceStatuses => needs(Discover).filters::<swarmkit::ListServiceStatusesResponse>();
+        CreateService => needs(Deploy).checks::<swarmkit::CreateServiceRequest>().filters::<swarmkit::CreateServiceResponse>();
+        UpdateService => needs(Operate).checks::<swarmkit::UpdateServiceRequest>().filters::<swarmkit::UpdateServiceResponse>();
+        RemoveService => needs(Deploy).checks::<swarmkit::RemoveServiceRequest>();
+        GetNetwork => needs(Discover).filters::<swarmkit::GetNetworkResponse>();
+        ListNetworks => needs(Discover).filters::<swarmkit::ListNetworksResponse>();
+        CreateNetwork => needs(Deploy).checks::<swarmkit::CreateNetworkRequest>();
+        RemoveNetwork => needs(Deploy).checks::<swarmkit::RemoveNetworkRequest>();
+        GetCluster => needs(Discover).filters::<swarmkit::GetClusterResponse>();
+        ListClusters => needs(Discover).filters::<swarmkit::ListClustersResponse>();
+        UpdateCluster => admin();
+        GetSecret => needs(View).filters::<swarmkit::GetSecretResponse>();
+        ListSecrets => needs(View).filters::<swarmkit::ListSecretsResponse>();
+        CreateSecret => needs(Deploy).checks::<swarmkit::CreateSecretRequest>();
+        UpdateSecret => needs(Deploy).checks::<swarmkit::UpdateSecretRequest>();
+        RemoveSecret => needs(Deploy).checks::<swarmkit::RemoveSecretRequest>();
+        GetConfig => needs(View).filters::<swarmkit::GetConfigResponse>();
+        ListConfigs => needs(View).filters::<swarmkit::ListConfigsResponse>();
+        CreateConfig => needs(Deploy).checks::<swarmkit::CreateConfigRequest>();
+        UpdateConfig => needs(Deploy).checks::<swarmkit::UpdateConfigRequest>();
+        RemoveConfig => needs(Deploy).checks::<swarmkit::RemoveConfigRequest>();
+        GetExtension => admin();
+        CreateExtension => admin();
+        RemoveExtension => admin();
+        GetResource => admin();
+        ListResources => needs(View).filters::<swarmkit::ListResourcesResponse>();
+        CreateResource => admin();
+        UpdateResource => admin();
+        RemoveResource => admin();
+        GetVolume => admin();
+        ListVolumes => admin();
+        CreateVolume => admin().names::<swarmkit::CreateVolumeRequest>();
+        UpdateVolume => admin().names::<swarmkit::UpdateVolumeRequest>();
+        RemoveVolume => admin().names::<swarmkit::RemoveVolumeRequest>();
+    }
+    "docker.swarmkit.v1.CA" {
+        GetRootCACertificate => needs(Discover);
+        GetUnlockKey => admin();
+    }
+    "docker.swarmkit.v1.Health" {
+        Check => needs(Discover);
+    }
+    "docker.swarmkit.v1.Logs" {
+        SubscribeLogs => needs(Logs).checks::<swarmkit::SubscribeLogsRequest>();
+    }
+    "docker.swarmkit.v1.Watch" {
+        Watch => needs(Discover).filters::<swarmkit::WatchMessage>();
+    }
+    "skep.v1.Audit" {
+        ListAuditRecords => admin();
+    }
+    "skep.v1.Authentication" {
+        GetSignInOptions => Rule::new(Need::Anybody);
+        GetSignInUrl => Rule::new(Need::Anybody);
+        SignIn => Rule::new(Need::Anybody);
+        RecordSignIn => Rule::new(Need::User);
+        SignOut => Rule::new(Need::User);
+        GetIdentity => Rule::new(Need::User);
+    }
+    "skep.v1.Backups" {
+        CreateBackup => admin();
+    }
+    "skep.v1.Daemon" {
+        GetStatus => needs(Discover);
+        Init => admin();
+        Join => admin();
+        Leave => admin();
+        Unlock => admin();
+        GetKeys => admin();
+    }
+    "skep.v1.Deployments" {
+        PlanDeployment => needs(Operate).checks_parts().filters::<skep::DeploymentPlan>();
+        SubmitDeployment => needs(Operate).checks_parts().filters::<skep::DeploymentPlan>();
+        WaitDeployment => needs(View).checks::<skep::WaitDeploymentRequest>().filters::<skep::WaitDeploymentResponse>();
+        CancelDeployments => needs(Operate).checks::<skep::CancelDeploymentsRequest>();
+        ClearDeployments => needs(Deploy).checks::<skep::ClearDeploymentsRequest>();
+    }
+    "skep.v1.Diagnosis" {
+        GetReport => admin();
+        Diagnose => needs(View).filters::<skep::DiagnoseResponse>();
+    }
+    "skep.v1.Moves" {
+        Drain => admin().names::<skep::DrainRequest>();
+        Rebalance => needs(Operate).checks::<skep::RebalanceRequest>();
+        CancelRebalance => needs(Operate).checks::<skep::CancelRebalanceRequest>();
+        ListMoves => needs(View).filters::<skep::ListMovesResponse>();
+    }
+    "skep.v1.Networks" {
+        Usage => needs(View).filters::<skep::NetworkUsageResponse>();
+        Check => Rule::new(Need::Everywhere(View));
+        Shortages => needs(Discover).filters::<skep::NetworkShortagesResponse>();
+    }
+    "skep.v1.RaftAdmin" {
+        GetRaftStatus => needs(View);
+        TransferLeadership => admin();
+    }
+    "skep.v1.Restore" {
+        RestoreBackup => admin();
+        RehearseRestore => admin();
+    }
+    "skep.v1.Scheduling" {
+        Explain => needs(View).checks::<skep::ExplainRequest>().filters::<skep::ExplainResponse>();
+        Plan => needs(Deploy).checks::<skep::PlanRequest>().filters::<skep::PlanResponse>();
+    }
+    "skep.v1.Summaries" {
+        WatchSummaries => needs(View).filters::<skep::WatchSummariesResponse>();
+    }
+    "skep.v1.Users" {
+        CreateUser => admin().names::<skep::CreateUserRequest>();
+        ListUsers => admin();
+        RemoveUser => admin().names::<skep::RemoveUserRequest>();
+        AddGrant => admin().names::<skep::AddGrantRequest>();
+        RemoveGrant => admin().names::<skep::RemoveGrantRequest>();
+        CreateToken => admin().names::<skep::CreateTokenRequest>();
+        CreateCertificate => admin().names::<skep::CreateCertificateRequest>();
+        RemoveCredential => admin().names::<skep::RemoveCredentialRequest>();
+        GetPolicy => needs(View).checks::<skep::GetPolicyRequest>();
+        UpdatePolicy => admin().names::<skep::UpdatePolicyRequest>();
+        SetProvider => admin().names::<skep::SetProviderRequest>();
+        ListProviders => admin();
+        RemoveProvider => admin().names::<skep::RemoveProviderRequest>();
+    }
+    "skep.v1.Workloads" {
+        ReleaseSlots => needs(Deploy).checks::<skep::ReleaseSlotsRequest>();
+        PromoteCanaries => needs(Operate).checks::<skep::PromoteCanariesRequest>().filters::<skep::CanariesResponse>();
+        AbortCanaries => needs(Operate).checks::<skep::AbortCanariesRequest>().filters::<skep::CanariesResponse>();
+        ListRevisions => needs(View).checks::<skep::ListRevisionsRequest>().filters::<skep::ListRevisionsResponse>();
+        RestoreRevision => needs(Operate).checks::<skep::RestoreRevisionRequest>().filters::<skep::RestoreRevisionResponse>();
+        StartRun => needs(Operate).checks::<skep::StartRunRequest>();
+        ListRuns => needs(View).checks::<skep::ListRunsRequest>();
+    }
+}

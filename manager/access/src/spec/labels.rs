@@ -1,0 +1,40 @@
+//! Labels that Skep, Docker or a proxy act on.
+
+use skep_objects::{
+    labels::{ALL, API_ROLE, CANARY_QUERY, STACK},
+    quote::bare,
+};
+use skep_proto::swarmkit::{Annotations, ServiceSpec};
+
+use super::{Checked, Checker, container_of, never};
+use crate::policy::Feature;
+
+fn is_reserved(key: &str) -> bool {
+    skep_resources::is_reserved(key) || key.starts_with("com.docker.swarm.")
+}
+
+/// Deployments keep their history in labels of configs, so nobody may add or change one.
+pub(super) fn no_new_reserved(old: Option<&Annotations>, new: Option<&Annotations>) -> Checked {
+    new.iter().flat_map(|new| &new.labels).try_for_each(|(key, value)| {
+        let is_new = old.and_then(|old| old.labels.get(key)) != Some(value);
+        never(is_new && is_reserved(key), &format!("the label {}", bare(key)))
+    })
+}
+
+impl Checker<'_> {
+    pub(super) fn service_labels(&self, spec: &ServiceSpec) -> Checked {
+        let of_service = spec.annotations.iter().flat_map(|annotations| &annotations.labels);
+        let of_container = container_of(spec).into_iter().flat_map(|container| &container.labels);
+        for (key, value) in of_service.chain(of_container) {
+            let what = format!("the label {}", bare(key));
+            never(key == STACK && value != self.stack, "the label of another stack")?;
+            never(is_reserved(key) && !ALL.contains(&key.as_str()), &what)?;
+            self.needs_feature(key == API_ROLE, Feature::Discovery, &what)?;
+            self.needs_feature(key == CANARY_QUERY, Feature::Queries, &what)?;
+            if !self.has(Feature::ProxyLabels) {
+                self.proxy_label(key, value)?;
+            }
+        }
+        Ok(())
+    }
+}

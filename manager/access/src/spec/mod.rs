@@ -1,0 +1,231 @@
+//! The allow-list for the specs that users other than administrators write into a stack.
+//!
+//! The whole spec is checked, not its changes: a new command in a container that has a bind mount is root too. `fields.txt`
+//! says of each field whether a rule reads it, and a test fails for a field that it lacks.
+
+mod container;
+mod image;
+mod labels;
+mod mounts;
+mod names;
+mod networks;
+mod proxy;
+mod resources;
+#[cfg(test)]
+mod tests;
+
+use std::cell::RefCell;
+
+use skep_objects::{labels::STACK, quote::bare};
+use skep_proto::swarmkit::{
+    Annotations, ContainerSpec, Driver, NetworkSpec, ServiceSpec, task_spec::Runtime,
+};
+use skep_store::{Kind, Object, Tables};
+
+pub(crate) use self::image::repository;
+use crate::{
+    Refusal,
+    policy::{Exception, Feature, Policy},
+    scope::{name_of, stack_in, stack_of},
+};
+
+/// What no exception allows. What one would allow is collected, so that one refusal names all of them.
+type Checked = Result<(), String>;
+
+/// The most exceptions that a refusal names.
+const MISSING_MAX: usize = 32;
+
+/// Checks specs for one stack.
+pub struct Checker<'c> {
+    tables: &'c Tables,
+    stack: &'c str,
+    policy: Policy,
+    /// What is not allowed, and the exception for it.
+    missing: RefCell<Vec<(String, Exception)>>,
+}
+
+impl<'c> Checker<'c> {
+    pub fn new(tables: &'c Tables, stack: &'c str) -> Checker<'c> {
+        Checker { tables, stack, policy: Policy::of(tables, stack), missing: RefCell::default() }
+    }
+
+    /// Checks the spec of a service that is new, or has the spec `old`. It refers to other objects by their IDs.
+    pub fn service(&self, old: Option<&ServiceSpec>, spec: &ServiceSpec) -> Result<(), Refusal> {
+        self.services([(old, spec)])
+    }
+
+    /// The same for several services, each with its old spec.
+    pub fn services<'s>(
+        &self,
+        specs: impl IntoIterator<Item = (Option<&'s ServiceSpec>, &'s ServiceSpec)>,
+    ) -> Result<(), Refusal> {
+        let mut first = None;
+        for (old, spec) in specs {
+            if let Err(why) = self.service_fields(old, spec) {
+                return self.verdict(Kind::Service, spec.annotations.as_ref(), Err(why));
+            }
+            if !self.missing.borrow().is_empty() {
+                first = first.or(spec.annotations.as_ref());
+            }
+        }
+        self.verdict(Kind::Service, first, Ok(()))
+    }
+
+    /// Checks only the number of tasks.
+    pub(crate) fn scale(&self, old: &ServiceSpec, spec: &ServiceSpec) -> Result<(), Refusal> {
+        let grows = resources::replicas(spec) > resources::replicas(old);
+        self.verdict(
+            Kind::Service,
+            spec.annotations.as_ref(),
+            if grows { self.replicas(spec) } else { Ok(()) },
+        )
+    }
+
+    pub(crate) fn network(&self, spec: &NetworkSpec) -> Result<(), Refusal> {
+        let annotations = spec.annotations.as_ref();
+        self.verdict(
+            Kind::Network,
+            annotations,
+            self.annotations(None, annotations).and_then(|()| self.network_fields(spec)),
+        )
+    }
+
+    /// Checks a secret or config that is new, or has the annotations `old`.
+    pub(crate) fn payload(
+        &self,
+        kind: Kind,
+        old: Option<&Annotations>,
+        new: Option<&Annotations>,
+        driver: Option<&Driver>,
+    ) -> Result<(), Refusal> {
+        self.verdict(
+            kind,
+            new,
+            self.annotations(old, new).and_then(|()| never(driver.is_some(), "a secret driver")),
+        )
+    }
+
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        self.policy.allows(&Exception::Feature(feature))
+    }
+
+    fn service_fields(&self, old: Option<&ServiceSpec>, spec: &ServiceSpec) -> Checked {
+        self.ownership(old.and_then(|old| old.annotations.as_ref()), spec.annotations.as_ref())?;
+        self.service_labels(spec)?;
+        self.replicas(spec)?;
+        self.ports(spec)?;
+        self.attachments(old, spec)?;
+        let Some(task) = spec.task.as_deref() else { return Ok(()) };
+        let Some(Runtime::Container(container)) = &task.runtime else {
+            return never(true, "a runtime other than a container");
+        };
+        never(!task.resource_references.is_empty(), "a resource reference")?;
+        self.placement(spec, task)?;
+        self.resources(task)?;
+        self.log_driver(task.log_driver.as_ref())?;
+        self.container(container)?;
+        self.mounts(spec, container)?;
+        self.image(old.and_then(container_of), container)
+    }
+
+    /// The object stays in the stack, and a new one has a name of the stack.
+    fn ownership(&self, old: Option<&Annotations>, new: Option<&Annotations>) -> Checked {
+        if stack_in(new) != Some(self.stack) {
+            return Err(format!("it must have the label {STACK}={}", bare(self.stack)));
+        }
+        never(new.is_some_and(|new| !new.indices.is_empty()), "a custom index")?;
+        let name = new.map_or("", |new| &new.name);
+        if old.is_some_and(|old| old.name == name) || self.owns_name(name) {
+            return Ok(());
+        }
+        Err(self.foreign_name("its name"))
+    }
+
+    /// The annotations of a network, secret or config.
+    fn annotations(&self, old: Option<&Annotations>, new: Option<&Annotations>) -> Checked {
+        self.ownership(old, new)?;
+        labels::no_new_reserved(old, new)
+    }
+
+    /// An object that a spec refers to is of the stack, or shared with it. Whether it exists is checked elsewhere.
+    fn reference<T: Object>(&self, id: &str) -> Checked {
+        let Some(object) = self.tables.get_text::<T>(id) else { return Ok(()) };
+        if stack_of(&**object) == Some(self.stack)
+            || self.policy.shares(T::KIND, name_of(&**object))
+        {
+            return Ok(());
+        }
+        let (kind, stack) = (T::KIND, bare(self.stack));
+        Err(format!(
+            "a {kind} outside of stack {stack} is not allowed; an administrator can run 'skep stack allow {stack} {kind}=NAME'"
+        ))
+    }
+
+    /// Refuses `what` unless the policy has the exception.
+    fn needs(&self, exception: Exception, what: &str) -> Checked {
+        if self.policy.allows(&exception) {
+            return Ok(());
+        }
+        self.lacks(format!("{what} is not allowed"), exception)
+    }
+
+    fn needs_feature(&self, is_used: bool, feature: Feature, what: &str) -> Checked {
+        if is_used { self.needs(Exception::Feature(feature), what) } else { Ok(()) }
+    }
+
+    /// Notes a missing exception, and lets the check go on.
+    fn lacks(&self, why: String, exception: Exception) -> Checked {
+        let mut missing = self.missing.borrow_mut();
+        if missing.len() < MISSING_MAX && missing.iter().all(|(_, known)| *known != exception) {
+            missing.push((why, exception));
+        }
+        Ok(())
+    }
+
+    /// Ends every check.
+    fn verdict(
+        &self,
+        kind: Kind,
+        annotations: Option<&Annotations>,
+        checked: Checked,
+    ) -> Result<(), Refusal> {
+        let missing = self.missing.take();
+        let why = match (checked, missing.first()) {
+            (Ok(()), None) => return Ok(()),
+            (Ok(()), Some((why, _))) => format!("{why}{}", self.advice(&missing)),
+            (Err(why), _) => why,
+        };
+        let name = annotations.map_or("", |annotations| &annotations.name);
+        Err(Refusal::Denied(format!("{kind} {}: {why}", bare(name))))
+    }
+
+    /// The command that adds the exceptions, as far as they can be pasted into a shell.
+    fn advice(&self, missing: &[(String, Exception)]) -> String {
+        let is_plain = |word: &str| {
+            word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./:=@".contains(&byte))
+        };
+        let words = missing.iter().map(|(_, exception)| exception.to_string());
+        let words: Vec<String> =
+            words.filter(|word| is_plain(word) && word.parse::<Exception>().is_ok()).collect();
+        match is_plain(self.stack) && !words.is_empty() {
+            true => format!(
+                "; an administrator can run 'skep stack allow {} {}'",
+                self.stack,
+                words.join(" ")
+            ),
+            false => String::new(),
+        }
+    }
+}
+
+/// Refuses what no exception allows.
+fn never(is_used: bool, what: &str) -> Checked {
+    if is_used { Err(format!("{what} is allowed only to administrators")) } else { Ok(()) }
+}
+
+pub(crate) fn container_of(spec: &ServiceSpec) -> Option<&ContainerSpec> {
+    match &spec.task.as_ref()?.runtime {
+        Some(Runtime::Container(container)) => Some(container),
+        _ => None,
+    }
+}

@@ -1,0 +1,84 @@
+//! Mounts. Volumes have no owner, so their names decide.
+
+use skep_objects::{api_role, quote::bare};
+use skep_proto::{
+    pairing::is_docker_socket_mount,
+    swarmkit::{ContainerSpec, Mount, Service, ServiceSpec, mount::Type},
+};
+use skep_store::Kind;
+
+use super::{Checked, Checker, container_of, never};
+use crate::{policy::Exception, scope::stack_of};
+
+/// The one template that is allowed: it becomes a number.
+const SLOT_TEMPLATE: &str = "{{.Task.Slot}}";
+
+impl Checker<'_> {
+    pub(super) fn mounts(&self, spec: &ServiceSpec, container: &ContainerSpec) -> Checked {
+        container.mounts.iter().try_for_each(|mount| {
+            let is_template = |text: &str| text.replace(SLOT_TEMPLATE, "1").contains("{{");
+            never(
+                is_template(&mount.source) || is_template(&mount.target),
+                "a template in a mount",
+            )?;
+            let driver =
+                mount.volume_options.as_ref().and_then(|options| options.driver_config.as_ref());
+            let is_plain = driver.is_none_or(|driver| {
+                ["", "local"].contains(&driver.name.as_str()) && driver.options.is_empty()
+            });
+            never(!is_plain, "a volume with a driver or its options")?;
+            match Type::try_from(mount.r#type) {
+                // The label itself needs an exception.
+                Ok(Type::Bind)
+                    if is_docker_socket_mount(mount)
+                        && api_role::is_limited(spec.annotations.as_ref()) =>
+                {
+                    Ok(())
+                }
+                Ok(Type::Bind) => self.bind(mount),
+                Ok(Type::Volume) => self.volume(&mount.source),
+                Ok(Type::Tmpfs) => self.memory_amount(
+                    mount.tmpfs_options.as_ref().map_or(0, |options| options.size_bytes),
+                    "a tmpfs",
+                ),
+                Ok(Type::Npipe | Type::Cluster) | Err(_) => {
+                    never(true, "a mount of a named pipe or a cluster volume")
+                }
+            }
+        })
+    }
+
+    fn bind(&self, mount: &Mount) -> Checked {
+        let exception =
+            Exception::Bind { path: mount.source.clone(), is_read_only: mount.readonly };
+        self.needs(exception, &format!("a bind mount of {}", bare(&mount.source)))?;
+        never(
+            mount.bind_options.is_some_and(|options| options.propagation != 0),
+            "the propagation of mounts",
+        )
+    }
+
+    fn volume(&self, name: &str) -> Checked {
+        if name.is_empty() || self.policy.shares(Kind::Volume, name) {
+            return Ok(());
+        }
+        let is_mounted = |spec: &ServiceSpec| {
+            container_of(spec)
+                .is_some_and(|container| container.mounts.iter().any(|mount| mount.source == name))
+        };
+        let mut others = self
+            .tables
+            .all::<Service>()
+            .filter(|service| stack_of(&***service) != Some(self.stack));
+        let why = if !self.owns_name(&name.replace(SLOT_TEMPLATE, "1")) {
+            self.foreign_name(&format!("the name of volume {}", bare(name)))
+        } else if others
+            .any(|service| service.spec.iter().chain(&service.previous_spec).any(is_mounted))
+        {
+            format!("volume {} is used outside of the stack", bare(name))
+        } else {
+            return Ok(());
+        };
+        self.lacks(why, Exception::Shared(Kind::Volume, name.to_owned()))
+    }
+}

@@ -1,0 +1,125 @@
+//! Networks, the names of a service on a shared one, and published ports.
+
+use std::collections::BTreeSet;
+
+use skep_objects::quote::bare;
+use skep_proto::swarmkit::{Network, NetworkAttachmentConfig, NetworkSpec, Service, ServiceSpec};
+use skep_store::By;
+
+use super::{Checked, Checker, container_of, never};
+use crate::{
+    policy::{Exception, Feature},
+    scope::stack_of,
+};
+
+const NETWORK_OPTIONS: [&str; 2] = ["encrypted", "com.docker.network.driver.mtu"];
+
+impl Checker<'_> {
+    pub(super) fn network_fields(&self, spec: &NetworkSpec) -> Checked {
+        never(spec.ingress, "an ingress network")?;
+        never(spec.config_from.is_some(), "a network with the configuration of another")?;
+        if let Some(driver) = &spec.driver_config {
+            never(
+                !["", "overlay"].contains(&driver.name.as_str()),
+                &format!("the network driver {}", bare(&driver.name)),
+            )?;
+            let mut options = driver.options.keys();
+            options.try_for_each(|option| {
+                never(
+                    !NETWORK_OPTIONS.contains(&option.as_str()),
+                    &format!("the network option {}", bare(option)),
+                )
+            })?;
+        }
+        let Some(ipam) = &spec.ipam else { return Ok(()) };
+        let is_default = ipam.driver.iter().all(|driver| {
+            ["", "default"].contains(&driver.name.as_str()) && driver.options.is_empty()
+        });
+        never(!is_default, "an IPAM driver or its options")?;
+        self.needs_feature(!ipam.configs.is_empty(), Feature::Subnets, "a subnet of its own choice")
+    }
+
+    pub(super) fn ports(&self, spec: &ServiceSpec) -> Checked {
+        let mut ports = spec
+            .endpoint
+            .iter()
+            .flat_map(|endpoint| &endpoint.ports)
+            .map(|port| port.published_port);
+        ports.try_for_each(|port| match port {
+            0 => self.needs(Exception::Ports(0..=0), "publishing a random port"),
+            port => self.needs(Exception::Ports(port..=port), &format!("publishing port {port}")),
+        })
+    }
+
+    pub(super) fn attachments(&self, old: Option<&ServiceSpec>, spec: &ServiceSpec) -> Checked {
+        for attachment in attachments(spec) {
+            self.reference::<Network>(&attachment.target)?;
+            never(
+                !attachment.driver_attachment_opts.is_empty(),
+                "a driver option of a network attachment",
+            )?;
+            self.needs_feature(
+                !attachment.addresses.is_empty(),
+                Feature::Subnets,
+                "an address of its own choice",
+            )?;
+            let Some(network) = self.tables.get_text::<Network>(&attachment.target) else {
+                continue;
+            };
+            if stack_of(&**network) != Some(self.stack) {
+                let known = old.map(|old| dns_names(old, &network.id)).unwrap_or_default();
+                self.shared_names(network, &dns_names(spec, &network.id) - &known)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// New names must not take the lookups of others. Those that it had stay, so that a later service cannot lock it out.
+    fn shared_names(&self, network: &Network, names: BTreeSet<String>) -> Checked {
+        let Some(id) = network.id.parse().ok().filter(|_| !names.is_empty()) else { return Ok(()) };
+        let others = self
+            .tables
+            .find::<Service>(By::ReferencedNetwork(id))
+            .filter(|other| stack_of(&***other) != Some(self.stack));
+        let taken: BTreeSet<String> = others
+            .filter_map(|other| other.spec.as_ref())
+            .flat_map(|other| dns_names(other, &network.id))
+            .collect();
+        for name in names {
+            if name.contains(['.', '{']) {
+                return Err(format!(
+                    "on a shared network, the alias or host name {} must have no dot and no template",
+                    bare(&name)
+                ));
+            }
+            let is_reserved = name.split_once('_').is_some_and(|(stack, _)| self.is_stack(stack));
+            let is_own = name.starts_with(&format!("{}_", self.stack.to_ascii_lowercase()));
+            if taken.contains(&name) || is_reserved && !is_own {
+                return Err(format!(
+                    "another stack has the name {} on a shared network; rename the service, its alias or its host name",
+                    bare(&name)
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn attachments(spec: &ServiceSpec) -> impl Iterator<Item = &NetworkAttachmentConfig> {
+    spec.networks.iter().chain(spec.task.iter().flat_map(|task| &task.networks))
+}
+
+/// What resolves to the service on this network, in lower case.
+fn dns_names(spec: &ServiceSpec, network_id: &str) -> BTreeSet<String> {
+    let mut own = attachments(spec).filter(|attachment| attachment.target == network_id).peekable();
+    if own.peek().is_none() {
+        return BTreeSet::new();
+    }
+    let names = spec
+        .annotations
+        .iter()
+        .map(|annotations| &annotations.name)
+        .chain(container_of(spec).map(|container| &container.hostname));
+    let names = names.chain(own.flat_map(|attachment| &attachment.aliases));
+    names.filter(|name| !name.is_empty()).map(|name| name.to_ascii_lowercase()).collect()
+}

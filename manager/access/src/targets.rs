@@ -1,0 +1,177 @@
+//! What a request is about, for the audit log: names, never payloads.
+
+use skep_objects::names;
+use skep_proto::{
+    skep::{self, canary_selector, deployment_request::Source},
+    swarmkit::{
+        self, Annotations, Config, Network, Node, Secret, Service, Task, Volume,
+        update_service_request::Rollback,
+    },
+};
+use skep_store::{By, Object, Tables};
+
+use crate::scope::{stack_in, stack_of_task};
+
+/// Objects that are named of a list.
+const LISTED_MAX: usize = 5;
+
+/// The object of a request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Target {
+    /// Its name, or the ID of one that does not exist; then what is done to it, where the method does not say so.
+    pub object: String,
+    pub stack: String,
+}
+
+/// A request that names its object.
+pub(crate) trait Targeted {
+    fn target(&self, tables: &Tables) -> Target;
+}
+
+macro_rules! targets {
+    ($($Request:ty: |$request:ident, $tables:pat_param| $target:expr;)*) => {$(
+        impl Targeted for $Request {
+            fn target(&self, $tables: &Tables) -> Target {
+                let $request = self;
+                $target
+            }
+        }
+    )*};
+}
+
+targets! {
+    swarmkit::CreateServiceRequest: |request, _| annotated(request.spec.as_ref().and_then(|spec| spec.annotations.as_ref()));
+    swarmkit::UpdateServiceRequest: |request, tables| stored::<Service>(tables, &request.service_id).with(if request.rollback() == Rollback::Previous { "rollback" } else { "" });
+    swarmkit::RemoveServiceRequest: |request, tables| stored::<Service>(tables, &request.service_id);
+    swarmkit::RemoveTaskRequest: |request, tables| task(tables, &request.task_id);
+    swarmkit::CreateNetworkRequest: |request, _| annotated(request.spec.as_ref().and_then(|spec| spec.annotations.as_ref()));
+    swarmkit::RemoveNetworkRequest: |request, tables| stored::<Network>(tables, if request.network_id.is_empty() { &request.name } else { &request.network_id });
+    swarmkit::CreateSecretRequest: |request, _| annotated(request.spec.as_ref().and_then(|spec| spec.annotations.as_ref()));
+    swarmkit::UpdateSecretRequest: |request, tables| stored::<Secret>(tables, &request.secret_id);
+    swarmkit::RemoveSecretRequest: |request, tables| stored::<Secret>(tables, &request.secret_id);
+    swarmkit::CreateConfigRequest: |request, _| annotated(request.spec.as_ref().and_then(|spec| spec.annotations.as_ref()));
+    swarmkit::UpdateConfigRequest: |request, tables| stored::<Config>(tables, &request.config_id);
+    swarmkit::RemoveConfigRequest: |request, tables| stored::<Config>(tables, &request.config_id);
+    swarmkit::CreateVolumeRequest: |request, _| annotated(request.spec.as_ref().and_then(|spec| spec.annotations.as_ref()));
+    swarmkit::UpdateVolumeRequest: |request, tables| stored::<Volume>(tables, &request.volume_id);
+    swarmkit::RemoveVolumeRequest: |request, tables| stored::<Volume>(tables, &request.volume_id);
+    swarmkit::UpdateNodeRequest: |request, tables| nodes(tables, std::slice::from_ref(&request.node_id));
+    swarmkit::RemoveNodeRequest: |request, tables| nodes(tables, std::slice::from_ref(&request.node_id));
+    swarmkit::SubscribeLogsRequest: |request, tables| services(tables, &request.selector.clone().unwrap_or_default().service_ids);
+    skep::ExplainRequest: |request, tables| explained(tables, request.subject.as_ref());
+    skep::PlanRequest: |request, _| annotated(request.spec.as_ref().and_then(|spec| spec.annotations.as_ref()));
+    skep::DrainRequest: |request, tables| nodes(tables, &request.node_ids);
+    skep::RebalanceRequest: |request, tables| services(tables, &request.service_ids).with(if request.dry_run { "dry run" } else { "" });
+    skep::CancelRebalanceRequest: |request, tables| services(tables, &request.service_ids);
+    skep::ReleaseSlotsRequest: |request, tables| stored::<Service>(tables, &request.service_name);
+    skep::PromoteCanariesRequest: |request, tables| canaries(tables, request.selector.as_ref());
+    skep::AbortCanariesRequest: |request, tables| canaries(tables, request.selector.as_ref());
+    skep::ListRevisionsRequest: |request, tables| stored::<Service>(tables, &request.service_id);
+    skep::RestoreRevisionRequest: |request, tables| stored::<Service>(tables, &request.service_id).with(&format!("revision {}", request.number));
+    skep::StartRunRequest: |request, tables| stored::<Service>(tables, &request.service_id);
+    skep::ListRunsRequest: |request, tables| stored::<Service>(tables, &request.service_id);
+    skep::DeploymentRequest: |request, _| stack(&request.stack).with(if matches!(request.source, Some(Source::RollbackTo(_))) { "rollback" } else { "" });
+    skep::WaitDeploymentRequest: |request, _| stack(&request.stack);
+    skep::CancelDeploymentsRequest: |request, _| stack(&request.stack);
+    skep::ClearDeploymentsRequest: |request, _| stack(&request.stack);
+    skep::GetPolicyRequest: |request, _| stack(&request.stack);
+    skep::UpdatePolicyRequest: |request, _| policy(request);
+    skep::CreateUserRequest: |request, _| named(&request.name);
+    skep::RemoveUserRequest: |request, _| named(&request.name);
+    skep::AddGrantRequest: |request, _| grant(&request.name, request.grant.as_ref());
+    skep::RemoveGrantRequest: |request, _| grant(&request.name, request.grant.as_ref());
+    skep::CreateTokenRequest: |request, _| named(&request.name);
+    skep::CreateCertificateRequest: |request, _| named(&request.name);
+    skep::RemoveCredentialRequest: |request, _| named(&request.name).with(&request.id);
+    skep::SetProviderRequest: |request, _| named(request.provider.as_ref().map_or("", |provider| &provider.name));
+    skep::RemoveProviderRequest: |request, _| named(&request.name);
+}
+
+impl Target {
+    fn with(self, detail: &str) -> Target {
+        match detail {
+            "" => self,
+            _ => Target { object: format!("{} ({detail})", self.object), ..self },
+        }
+    }
+}
+
+fn named(name: &str) -> Target {
+    Target { object: name.to_owned(), stack: String::new() }
+}
+
+fn stack(name: &str) -> Target {
+    Target { object: name.to_owned(), stack: name.to_owned() }
+}
+
+fn annotated(annotations: Option<&Annotations>) -> Target {
+    Target {
+        stack: stack_in(annotations).unwrap_or_default().to_owned(),
+        ..named(annotations.map_or("", |own| &own.name))
+    }
+}
+
+fn stored<T: Object>(tables: &Tables, id_or_name: &str) -> Target {
+    let found = tables
+        .get_text::<T>(id_or_name)
+        .or_else(|| tables.find_one::<T>(By::Name(id_or_name.to_owned())));
+    found.map_or_else(|| named(id_or_name), |object| annotated(object.annotations()))
+}
+
+fn task(tables: &Tables, id: &str) -> Target {
+    let found = tables.get_text::<Task>(id);
+    found.map_or_else(
+        || named(id),
+        |task| Target {
+            object: names::task(task),
+            stack: stack_of_task(task).unwrap_or_default().to_owned(),
+        },
+    )
+}
+
+fn nodes(tables: &Tables, ids: &[String]) -> Target {
+    list(ids, |id| named(tables.get_text::<Node>(id).map_or(id, |node| names::hostname(node))))
+}
+
+fn services(tables: &Tables, ids: &[String]) -> Target {
+    list(ids, |id| stored::<Service>(tables, id))
+}
+
+fn list(ids: &[String], one: impl Fn(&str) -> Target) -> Target {
+    let joined = ids
+        .iter()
+        .take(LISTED_MAX)
+        .map(|id| one(id))
+        .reduce(|all, next| Target { object: format!("{}, {}", all.object, next.object), ..all });
+    let more = if ids.len() > LISTED_MAX { format!("{} in all", ids.len()) } else { String::new() };
+    joined.unwrap_or_default().with(&more)
+}
+
+fn explained(tables: &Tables, subject: Option<&skep::explain_request::Subject>) -> Target {
+    match subject {
+        Some(skep::explain_request::Subject::ServiceId(id)) => stored::<Service>(tables, id),
+        Some(skep::explain_request::Subject::TaskId(id)) => task(tables, id),
+        None => Target::default(),
+    }
+}
+
+fn canaries(tables: &Tables, selector: Option<&skep::CanarySelector>) -> Target {
+    match selector.and_then(|selector| selector.target.as_ref()) {
+        Some(canary_selector::Target::ServiceId(id)) => stored::<Service>(tables, id),
+        Some(canary_selector::Target::Stack(name)) => stack(name),
+        None => Target::default(),
+    }
+}
+
+fn grant(name: &str, grant: Option<&skep::Grant>) -> Target {
+    let grant = grant.cloned().unwrap_or_default();
+    Target { stack: grant.stack.clone(), ..named(name).with(&grant.to_string()) }
+}
+
+fn policy(request: &skep::UpdatePolicyRequest) -> Target {
+    let (added, removed) = (
+        request.add.iter().map(|text| format!("+{text}")),
+        request.remove.iter().map(|text| format!("-{text}")),
+    );
+    stack(&request.stack).with(&added.chain(removed).collect::<Vec<_>>().join(" "))
+}

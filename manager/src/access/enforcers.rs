@@ -1,0 +1,56 @@
+//! Whether every manager enforces the rights of users. A stock or older one that leads would store whatever it is sent.
+
+use std::{collections::HashMap, time::Duration};
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use skep_api::{has_feature, health};
+use skep_raft_group::MemberState;
+use tokio::time::{Instant, timeout};
+use tonic::Status;
+
+use super::Access;
+
+/// How long an answer counts. A manager can be replaced by another version under the same raft ID.
+const ANSWER_LIFETIME: Duration = Duration::from_secs(2);
+
+/// A manager that does not answer delays a write for no longer.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The last answer of each member by its raft ID, and when it was last asked.
+#[derive(Default)]
+pub(super) struct Enforcers(Mutex<HashMap<u64, (Option<bool>, Instant)>>);
+
+impl Access {
+    /// Fails if a member does not enforce the rights of users. One that is down counts with its last answer, and without one is
+    /// no obstacle, unless it leads.
+    pub async fn check_enforcers(&self) -> Result<(), Status> {
+        let own = self.group.own_raft_id();
+        let mut others = self.group.members();
+        others.retain(|member| member.raft_id != own);
+        let answers = join_all(others.iter().map(|member| self.enforces(member))).await;
+        others.iter().zip(answers).try_for_each(|(member, answer)| match answer {
+            Some(false) => Err(Status::failed_precondition(format!(
+                "the manager at {} is a stock or older one, and cannot enforce the rights of users; until it is upgraded or demoted, only administrators can make changes",
+                member.addr
+            ))),
+            None if member.leader => Err(Status::unavailable("the leader does not answer; try again")),
+            Some(true) | None => Ok(()),
+        })
+    }
+
+    async fn enforces(&self, member: &MemberState) -> Option<bool> {
+        let known = self.enforcers.0.lock().get(&member.raft_id).copied();
+        let last = known.and_then(|(answer, _)| answer);
+        if known.is_some_and(|(_, asked_at)| asked_at.elapsed() < ANSWER_LIFETIME)
+            && (last.is_some() || !member.leader)
+        {
+            return last;
+        }
+        let asked =
+            timeout(PROBE_TIMEOUT, has_feature(&self.pool, &member.addr, health::USERS)).await;
+        let answer = asked.ok().and_then(Result::ok).or(last);
+        self.enforcers.0.lock().insert(member.raft_id, (answer, Instant::now()));
+        answer
+    }
+}

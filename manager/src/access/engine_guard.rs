@@ -1,0 +1,141 @@
+//! Admits and audits the requests of the Engine API.
+
+use std::sync::Arc;
+
+use futures::{FutureExt as _, future::BoxFuture};
+use http::{Method, StatusCode, header::AUTHORIZATION, request::Parts};
+use parking_lot::Mutex;
+use skep_access::{Principal, rules::Need};
+use skep_client::{entrance::Entrance, identity::Identity};
+use skep_docker::server::{Admission, Guard};
+use skep_proto::roles::Permission;
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+
+use super::Access;
+use crate::{
+    audit::{Outcome, Record},
+    daemon::Daemon,
+};
+
+/// The guard of a socket, or of one connection.
+pub struct EngineGuard {
+    daemon: Daemon,
+    entrance: Entrance,
+    /// Of a connection to the manager's port.
+    remote: Option<RemoteClient>,
+}
+
+struct RemoteClient {
+    certificate: Option<Identity>,
+    /// Cuts the connection.
+    cut: CancellationToken,
+    /// The administrators who have used it.
+    watched: Mutex<Vec<Identity>>,
+}
+
+impl EngineGuard {
+    /// For clients whose rights follow from the entrance.
+    pub fn local(daemon: Daemon, entrance: Entrance) -> EngineGuard {
+        EngineGuard { daemon, entrance, remote: None }
+    }
+
+    /// For a client that shows a certificate, or a token in each request.
+    pub(super) fn remote(
+        daemon: Daemon,
+        entrance: Entrance,
+        certificate: Option<Identity>,
+        cut: CancellationToken,
+    ) -> EngineGuard {
+        EngineGuard {
+            daemon,
+            entrance,
+            remote: Some(RemoteClient { certificate, cut, watched: Mutex::default() }),
+        }
+    }
+
+    fn identity(&self, head: &Parts) -> Identity {
+        let token = || {
+            head.headers
+                .get(AUTHORIZATION)
+                .map(|value| Identity::of_authorization(value.as_bytes()))
+        };
+        let shown =
+            self.remote.as_ref().and_then(|client| client.certificate.clone().or_else(token));
+        shown.unwrap_or_else(|| Identity::of_entrance(&self.entrance))
+    }
+
+    fn record(&self, identity: &Identity, method: &Method, path: &str) -> Record {
+        Record {
+            object: path.to_owned(),
+            ..Record::new(&self.daemon, identity, self.entrance.to_string(), method.as_str())
+        }
+    }
+
+    /// The streams of the engine pass no layer that could end them.
+    fn cut_at_revocation(&self, access: Arc<Access>, identity: &Identity, principal: Principal) {
+        let Some(client) = &self.remote else { return };
+        let mut watched = client.watched.lock();
+        if !watched.contains(identity) {
+            watched.push(identity.clone());
+            let (identity, cut) = (identity.clone(), client.cut.clone());
+            tokio::spawn(async move {
+                cut.run_until_cancelled(access.revoked(&identity, &principal)).await;
+                cut.cancel();
+            });
+        }
+    }
+}
+
+impl Guard for EngineGuard {
+    fn admit<'a>(
+        &'a self,
+        head: &'a Parts,
+        permission: Permission,
+    ) -> BoxFuture<'a, Result<Admission, Status>> {
+        async move {
+            let identity = self.identity(head);
+            if identity == Identity::Root
+                || identity == Identity::Discovery && permission == Permission::Discover
+            {
+                return Ok(Admission { is_admin: identity == Identity::Root, identity });
+            }
+            let access = Access::of(&self.daemon)
+                .ok_or_else(|| Status::unavailable("This node is not a swarm manager."))?;
+            let admitted = access
+                .admit(&identity, self.entrance.remote_addr(), Need::Somewhere(permission))
+                .await;
+            let principal = admitted.inspect_err(|status| {
+                if access.is_enabled() {
+                    access.audit.add(
+                        self.record(&identity, &head.method, head.uri.path()),
+                        Outcome::refusal(status),
+                    );
+                }
+            })?;
+            let is_admin = principal.is_admin();
+            if is_admin {
+                self.cut_at_revocation(access, &identity, principal);
+            }
+            Ok(Admission { identity, is_admin })
+        }
+        .boxed()
+    }
+
+    fn passed_to_engine(
+        &self,
+        client: &Admission,
+        method: &Method,
+        path: &str,
+        status: StatusCode,
+    ) {
+        if let Some(access) = Access::of(&self.daemon).filter(|access| access.is_enabled()) {
+            let outcome = if status.as_u16() < 400 {
+                Outcome::Ok
+            } else {
+                Outcome::Failed(status.to_string())
+            };
+            access.audit.add(self.record(&client.identity, method, path), outcome);
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! Connects the rules of `skep-access` to a running manager.
+//!
+//! `enforcers` knows whether all managers enforce them. `port` accepts users on the manager's port, and `engine_guard` admits the
+//! requests of the Engine API. Their calls are checked in the request path.
+
+mod enforcers;
+pub mod engine_guard;
+pub mod port;
+mod revocable;
+
+use std::{
+    net::IpAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use skep_access::{Principal, Refusal, Scope, rules::Need};
+use skep_api::ChannelPool;
+use skep_ca::Clock;
+use skep_client::identity::Identity;
+use skep_listener::throttle::Throttle;
+use skep_raft_group::RaftGroup;
+use skep_resources::users;
+use skep_store::{Store, Tables};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::{Code, Status};
+
+use self::enforcers::Enforcers;
+use crate::{
+    audit::AuditLog,
+    daemon::{Daemon, State},
+};
+
+/// How long a refusal waits for writes that this manager may not have seen yet.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How often the credential of an open stream is looked up again.
+const REVOCATION_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A source may fail to authenticate this often, and then once in each interval.
+const FAILURES_BURST: u32 = 20;
+const FAILURE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What a manager needs to authorize and audit calls.
+pub struct Access {
+    pub store: Store,
+    pub group: Arc<dyn RaftGroup>,
+    pub clock: Clock,
+    pub pool: ChannelPool,
+    pub audit: AuditLog,
+    enforcers: Enforcers,
+    failures: Throttle,
+    /// Set when the swarm was seen to have users, which does not change again.
+    is_enabled: AtomicBool,
+}
+
+/// The throttle for wrong credentials of any kind.
+pub fn failure_throttle() -> Throttle {
+    Throttle::new(FAILURES_BURST, FAILURE_INTERVAL)
+}
+
+/// The answer to a source that has failed too often.
+pub fn throttled() -> Status {
+    Status::resource_exhausted(
+        "too many wrong credentials came from this address; wait some seconds",
+    )
+}
+
+impl Access {
+    /// For one manager.
+    pub fn new(
+        store: Store,
+        group: Arc<dyn RaftGroup>,
+        clock: Clock,
+        pool: ChannelPool,
+        audit: AuditLog,
+    ) -> Access {
+        Access {
+            store,
+            group,
+            clock,
+            pool,
+            audit,
+            enforcers: Enforcers::default(),
+            failures: failure_throttle(),
+            is_enabled: AtomicBool::new(false),
+        }
+    }
+
+    /// That of the daemon's manager, if one is running.
+    pub fn of(daemon: &Daemon) -> Option<Arc<Access>> {
+        let State::Active(node) = daemon.state() else { return None };
+        Some(node.manager()?.access().clone())
+    }
+
+    /// Whether the swarm has had a user. From then on calls are audited.
+    pub fn is_enabled(&self) -> bool {
+        self.is_enabled.load(Relaxed)
+            || users::is_enabled(&self.store.view()) && {
+                self.is_enabled.store(true, Relaxed);
+                true
+            }
+    }
+
+    /// The caller as this manager's store has it now.
+    pub fn principal(&self, identity: &Identity) -> Result<Principal, Refusal> {
+        Principal::of(&self.store.view(), identity, self.clock.now().into())
+    }
+
+    /// Calls `read` with what the principal may see now.
+    pub fn with_scope<R>(&self, principal: &Principal, read: impl FnOnce(&Scope<'_>) -> R) -> R {
+        read(&Scope { tables: &self.store.view(), principal })
+    }
+
+    /// Authenticates a caller, and checks what the method needs. A valid credential is never throttled: it cannot be guessed, and
+    /// many clients may share an address.
+    pub async fn admit(
+        &self,
+        identity: &Identity,
+        source: Option<IpAddr>,
+        need: Need,
+    ) -> Result<Principal, Status> {
+        let decide = |tables: &Tables| {
+            let principal = Principal::of(tables, identity, self.clock.now().into())?;
+            need.check(&principal).map(|()| principal)
+        };
+        let first = decide(&self.store.view());
+        let admitted = match first {
+            Err(Refusal::Unauthenticated(_)) if self.is_throttled(source) => {
+                return Err(throttled());
+            }
+            Err(_) if matches!(identity, Identity::User { .. }) => self.decide_again(decide).await,
+            decided => decided,
+        };
+        admitted
+            .map_err(Status::from)
+            .inspect_err(|status| self.count_failure(source, status.code()))
+    }
+
+    /// Decides again when this manager has every acknowledged write: a token or a service may be only a moment old.
+    pub async fn decide_again<R>(
+        &self,
+        decide: impl FnOnce(&Tables) -> Result<R, Refusal>,
+    ) -> Result<R, Refusal> {
+        if !self.store.leads() {
+            // Without a leader, what is known here is all there is.
+            let _ = timeout(CATCH_UP_TIMEOUT, self.group.read_barrier()).await;
+        }
+        decide(&self.store.view())
+    }
+
+    /// Whether the source has failed to authenticate too often.
+    pub fn is_throttled(&self, source: Option<IpAddr>) -> bool {
+        self.failures.is_throttled(source, Instant::now().into_std())
+    }
+
+    /// Counts the result of a call, if it is a failed authentication.
+    pub fn count_failure(&self, source: Option<IpAddr>, result: Code) {
+        if result == Code::Unauthenticated {
+            self.failures.count(source, Instant::now().into_std());
+        }
+    }
+
+    /// Resolves when the caller no longer has all the rights of `principal`.
+    pub async fn revoked(&self, identity: &Identity, principal: &Principal) -> Status {
+        loop {
+            sleep(REVOCATION_INTERVAL).await;
+            match self.principal(identity) {
+                Ok(current) if current.covers(principal) => {}
+                Ok(_) => {
+                    return Status::permission_denied(
+                        "a grant of this user was revoked; call again",
+                    );
+                }
+                Err(refusal) => return refusal.into(),
+            }
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! The files of the audit log: `NAME.log`, and the older `NAME.log.1` to `NAME.log.9`.
+
+use std::{
+    fs::{self, DirBuilder, File, OpenOptions},
+    io::{self, Write as _},
+    os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _},
+    path::{Path, PathBuf},
+};
+
+use super::Record;
+
+/// The size at which a file is rotated.
+const FILE_BYTES_MAX: u64 = 10 << 20;
+
+/// The files of a series.
+const FILES_MAX: usize = 10;
+
+/// Rotated files of one kind of records.
+pub(super) struct Series {
+    path: PathBuf,
+    file_bytes_max: u64,
+}
+
+impl Series {
+    /// The records of calls that were let through.
+    pub fn changes(folder: &Path) -> Series {
+        Series { path: folder.join("changes.log"), file_bytes_max: FILE_BYTES_MAX }
+    }
+
+    /// Refusals have their own files, so that nobody can push changes out of the log with them.
+    pub fn refusals(folder: &Path) -> Series {
+        Series { path: folder.join("refusals.log"), file_bytes_max: FILE_BYTES_MAX }
+    }
+
+    fn file(&self, age: usize) -> PathBuf {
+        if age == 0 { self.path.clone() } else { self.path.with_extension(format!("log.{age}")) }
+    }
+
+    /// Appends whole lines. The file is opened each time, so that others may move or delete it.
+    pub fn append(&self, lines: &[u8]) -> io::Result<()> {
+        if fs::metadata(&self.path).is_ok_and(|file| file.len() >= self.file_bytes_max) {
+            for age in (1..FILES_MAX).rev().filter(|age| self.file(age - 1).exists()) {
+                fs::rename(self.file(age - 1), self.file(age))?;
+            }
+        }
+        let mut file = self.open()?;
+        let (length, mut last) = (file.metadata()?.len(), [b'\n']);
+        if length > 0 {
+            file.read_exact_at(&mut last, length - 1)?;
+        }
+        // A crash may have cut the last line.
+        let written = file
+            .write_all(if last == *b"\n" { b"" } else { b"\n" })
+            .and_then(|()| file.write_all(lines));
+        written.inspect_err(|_| drop(file.set_len(length)))
+    }
+
+    fn open(&self) -> io::Result<File> {
+        let open =
+            || OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(&self.path);
+        open().or_else(|_| {
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(self.path.parent().unwrap_or(&self.path))?;
+            open()
+        })
+    }
+
+    /// Passes the records to `take`, the newest first, until it returns false. Damaged lines are skipped.
+    pub fn read(&self, mut take: impl FnMut(Record) -> bool) -> io::Result<()> {
+        // All are opened first, so that a rotation repeats none.
+        let opened = (0..FILES_MAX).map(|age| File::open(self.file(age)));
+        let files = opened.filter(|file| {
+            !file.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+        });
+        for mut file in files.collect::<io::Result<Vec<_>>>()? {
+            let mut text = Vec::new();
+            io::Read::read_to_end(&mut file, &mut text)?;
+            if !text
+                .rsplit(|byte| *byte == b'\n')
+                .filter_map(|line| serde_json::from_slice(line).ok())
+                .all(&mut take)
+            {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_files_are_dropped_and_a_cut_line_costs_no_other() {
+        let folder = tempfile::tempdir().unwrap();
+        let series = Series { file_bytes_max: 10, ..Series::changes(&folder.path().join("audit")) };
+        let append = |number: usize| {
+            series.append(format!("{{\"user\":\"{number}\"}}\n").as_bytes()).unwrap()
+        };
+        (0..12).for_each(append);
+        series.append(b"{\"us").unwrap();
+        append(12);
+        let mut users = Vec::new();
+        series
+            .read(|record| {
+                users.push(record.user);
+                true
+            })
+            .unwrap();
+        assert_eq!(users, ["12", "11", "10", "9", "8", "7", "6", "5", "4", "3"]);
+    }
+}

@@ -1,0 +1,144 @@
+//! One line of the audit log.
+
+use serde::{Deserialize, Serialize};
+use skep_client::identity::Identity;
+use skep_proto::skep::AuditRecord;
+use tonic::{Code, Status};
+
+use crate::daemon::Daemon;
+
+/// The longest field. Clients choose names and paths.
+const FIELD_BYTES_MAX: usize = 400;
+
+/// The result of refused calls.
+pub(super) const REFUSED: &str = "refused";
+
+/// A call, as [`AuditRecord`] describes it.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Record {
+    pub time: String,
+    pub manager: String,
+    pub user: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub credential: String,
+    pub source: String,
+    pub action: String,
+    pub object: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub stack: String,
+    pub result: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+}
+
+/// How a call ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Ok,
+    /// With the missing permission, or the rule.
+    Refused(String),
+    /// With the kind of the error. Its text may quote the request.
+    Failed(String),
+    /// The client left, or the leader was lost, before the answer.
+    Unknown,
+    /// Not recorded, so that one source cannot fill the log.
+    Throttled,
+}
+
+impl Outcome {
+    /// Of a call that was not let through.
+    pub fn refusal(status: &Status) -> Outcome {
+        match status.code() {
+            Code::ResourceExhausted => Outcome::Throttled,
+            _ => Outcome::Refused(status.message().to_owned()),
+        }
+    }
+
+    /// Of a call that a service has answered with this status, or without one.
+    pub fn of(status: Option<&Status>) -> Outcome {
+        let Some(status) = status.filter(|status| status.code() != Code::Ok) else {
+            return Outcome::Ok;
+        };
+        match status.code() {
+            Code::PermissionDenied | Code::Unauthenticated => Outcome::refusal(status),
+            Code::DeadlineExceeded | Code::Cancelled => Outcome::Unknown,
+            _ if status.message().contains("may or may not have been") => Outcome::Unknown,
+            _ if status.message().contains("update out of sequence") => {
+                Outcome::Failed("VersionConflict".to_owned())
+            }
+            code => Outcome::Failed(format!("{code:?}")),
+        }
+    }
+}
+
+impl Record {
+    /// A call to this daemon. The user of one that is not authenticated is only a claim.
+    pub fn new(daemon: &Daemon, identity: &Identity, source: String, action: &str) -> Record {
+        Record {
+            manager: daemon.config().hostname.clone(),
+            user: identity.name().to_owned(),
+            credential: match identity {
+                Identity::User { digest, .. } => crate::users::credential_id(digest),
+                _ => String::new(),
+            },
+            source,
+            action: action.to_owned(),
+            ..Record::default()
+        }
+    }
+
+    /// The record as it is written; `None` if it is not.
+    pub(super) fn ended(mut self, outcome: Outcome) -> Option<Record> {
+        let (result, reason) = match outcome {
+            Outcome::Ok => ("ok", String::new()),
+            Outcome::Refused(why) => (REFUSED, why),
+            Outcome::Failed(why) => ("failed", why),
+            Outcome::Unknown => ("unknown", String::new()),
+            Outcome::Throttled => return None,
+        };
+        (self.result, self.reason) = (result.to_owned(), reason);
+        for text in [
+            &mut self.user,
+            &mut self.source,
+            &mut self.action,
+            &mut self.object,
+            &mut self.stack,
+            &mut self.reason,
+        ] {
+            if let Some((end, _)) = text.char_indices().find(|(at, _)| *at >= FIELD_BYTES_MAX) {
+                *text = format!("{}…", &text[..end]);
+            }
+        }
+        Some(self)
+    }
+}
+
+impl From<Record> for AuditRecord {
+    fn from(record: Record) -> AuditRecord {
+        let Record {
+            time,
+            manager,
+            user,
+            credential,
+            source,
+            action,
+            object,
+            stack,
+            result,
+            reason,
+        } = record;
+        AuditRecord {
+            time: time.parse().ok(),
+            manager,
+            user,
+            credential,
+            source,
+            action,
+            object,
+            stack,
+            result,
+            reason,
+        }
+    }
+}

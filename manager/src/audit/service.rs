@@ -1,0 +1,136 @@
+//! `skep.v1.Audit`. It needs no quorum.
+
+use std::{io, path::Path, sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use skep_proto::{
+    prost_types::Timestamp,
+    skep::{
+        AuditRecord, ListAuditRecordsRequest, ListAuditRecordsResponse, audit_client::AuditClient,
+        audit_server::Audit,
+    },
+};
+use tokio::time::timeout;
+use tonic::{Code, Request, Response, Status};
+
+use super::files::Series;
+use crate::access::Access;
+
+/// The records of one answer.
+const RECORDS_MAX: usize = 10_000;
+
+/// So many records with the longest fields.
+const ANSWER_BYTES_MAX: usize = 32 << 20;
+
+/// A manager may have to read 200 MiB.
+const MANAGER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The service. Cheap to clone.
+#[derive(Clone)]
+pub struct AuditService(pub Arc<Access>);
+
+#[tonic::async_trait]
+impl Audit for AuditService {
+    async fn list_audit_records(
+        &self,
+        request: Request<ListAuditRecordsRequest>,
+    ) -> Result<Response<ListAuditRecordsResponse>, Status> {
+        let (request, group) = (request.into_inner(), &self.0.group);
+        let limit =
+            if request.limit == 0 { RECORDS_MAX } else { RECORDS_MAX.min(request.limit as usize) };
+        let mut others = group.members();
+        others.retain(|member| !request.is_local && member.raft_id != group.own_raft_id());
+        let asked =
+            join_all(others.iter().map(|member| self.of_manager(&member.addr, request.clone())));
+        let (own, answers) = tokio::join!(self.own(request.clone(), limit), asked);
+        let mut merged = own?;
+        for (member, answer) in others.iter().zip(answers) {
+            let (records, warnings) = answer.map_or_else(
+                |why| (Vec::new(), vec![why]),
+                |answer| (answer.records, answer.warnings),
+            );
+            merged.records.extend(records);
+            merged
+                .warnings
+                .extend(warnings.iter().map(|why| format!("manager {}: {why}", member.addr)));
+        }
+        merged.records.sort_by_key(|record| order(record.time));
+        merged.records.drain(..merged.records.len().saturating_sub(limit));
+        Ok(Response::new(merged))
+    }
+}
+
+impl AuditService {
+    async fn own(
+        &self,
+        request: ListAuditRecordsRequest,
+        limit: usize,
+    ) -> Result<ListAuditRecordsResponse, Status> {
+        let folder = self.0.audit.flushed().await;
+        let read = skep_host::spawn_blocking(move || read(&folder, &request, limit)).await;
+        let records = read.map_err(io::Error::other).and_then(|read| read);
+        let records = records
+            .map_err(|error| Status::internal(format!("cannot read the audit log: {error}")))?;
+        let lost = Some(self.0.audit.lost()).filter(|lost| *lost > 0);
+        let warnings = lost
+            .map(|lost| format!("{lost} records could not be written; see 'skep doctor'"))
+            .into_iter()
+            .collect();
+        Ok(ListAuditRecordsResponse { records, warnings, is_enabled: self.0.is_enabled() })
+    }
+
+    async fn of_manager(
+        &self,
+        addr: &str,
+        request: ListAuditRecordsRequest,
+    ) -> Result<ListAuditRecordsResponse, String> {
+        let channel = self.0.pool.get(addr).map_err(|error| error.to_string())?;
+        let mut client = AuditClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+        match timeout(
+            MANAGER_TIMEOUT,
+            client.list_audit_records(ListAuditRecordsRequest { is_local: true, ..request }),
+        )
+        .await
+        {
+            Ok(Ok(answer)) => Ok(answer.into_inner()),
+            Ok(Err(status)) if status.code() == Code::Unimplemented => {
+                Err("it is a stock or older manager, and keeps no audit log".to_owned())
+            }
+            Ok(Err(status)) => Err(format!("its records are missing: {}", status.message())),
+            Err(_) => Err("its records are missing: it does not answer".to_owned()),
+        }
+    }
+}
+
+fn order(time: Option<Timestamp>) -> Option<(i64, i32)> {
+    time.map(|time| (time.seconds, time.nanos))
+}
+
+/// The newest `limit` matching records of each series, the oldest first.
+fn read(
+    folder: &Path,
+    request: &ListAuditRecordsRequest,
+    limit: usize,
+) -> io::Result<Vec<AuditRecord>> {
+    let changes = (!request.only_refused).then(|| Series::changes(folder));
+    let mut records = Vec::new();
+    for series in changes.into_iter().chain([Series::refusals(folder)]) {
+        let end = records.len() + limit;
+        series.read(|record| {
+            records
+                .extend(Some(AuditRecord::from(record)).filter(|record| matches(record, request)));
+            records.len() < end
+        })?;
+    }
+    records.reverse();
+    Ok(records)
+}
+
+fn matches(record: &AuditRecord, request: &ListAuditRecordsRequest) -> bool {
+    let is = |own: &str, wanted: &str| wanted.is_empty() || own == wanted;
+    is(&record.user, &request.user)
+        && is(&record.stack, &request.stack)
+        && record.object.contains(&request.object)
+        && order(record.time) >= order(request.since)
+        && request.until.is_none_or(|until| order(record.time) <= order(Some(until)))
+}

@@ -1,0 +1,297 @@
+//! The layer that enforces the rights of users, and writes the audit log. The calls of `skep`, of the dashboard and of the Engine
+//! API all pass it. Root's reads pass unchanged, and so do its writes in a swarm without users.
+
+use std::{
+    convert::Infallible,
+    net::IpAddr,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use futures::{FutureExt as _, future::BoxFuture};
+use http::{Request, Response};
+use http_body_util::Full;
+use skep_access::{
+    Principal, Scope,
+    rules::{Need, Rule},
+};
+use skep_api::{
+    gateway::MAX_UNARY_BYTES,
+    routes::{self, Route},
+};
+use skep_client::{
+    backend::DirectCall, channel::BROWSER_ADDR, entrance::Entrance, identity::Identity,
+};
+use skep_proto::roles::Permission;
+use tonic::{Code, Status, body::Body};
+use tower::{Service, ServiceExt as _};
+
+use super::messages::{UserResponse, read_request};
+use crate::{
+    access::{Access, throttled},
+    audit::{Outcome, Record},
+    daemon::Daemon,
+    deployments::REQUEST_BYTES_MAX,
+    users::SIGNED_IN_USER,
+};
+
+/// Reads that are audited like changes.
+const READS_OF_KEYS: [&str; 2] = ["/skep.v1.Daemon/GetKeys", "/docker.swarmkit.v1.CA/GetUnlockKey"];
+
+/// Every daemon answers it, also on the discovery socket.
+const GET_STATUS: &str = "/skep.v1.Daemon/GetStatus";
+
+const SIGN_IN: &str = "/skep.v1.Authentication/SignIn";
+
+#[derive(Clone)]
+pub(super) struct Authorize<S> {
+    pub daemon: Arc<Daemon>,
+    pub inner: S,
+}
+
+impl<S> Service<Request<Body>> for Authorize<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send>
+        + Clone
+        + Send
+        + 'static,
+{
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let (identity, inner) = (
+            request.extensions().get::<Identity>().cloned().unwrap_or(Identity::Anonymous),
+            self.inner.clone(),
+        );
+        let route = routes::route(request.uri().path());
+        let is_audited = route.is_some_and(is_audited);
+        let is_root = identity == Identity::Root;
+        if is_root && !is_audited
+            || identity == Identity::Discovery && request.uri().path() == GET_STATUS
+        {
+            return inner.oneshot(request).boxed();
+        }
+        // The creation of the first user is audited too.
+        let is_needed = |access: &Arc<Access>| {
+            !is_root || access.is_enabled() || request.uri().path().starts_with("/skep.v1.Users/")
+        };
+        let refusal = match (Access::of(&self.daemon).filter(is_needed), route) {
+            (Some(access), Some(route)) => {
+                let call =
+                    Call::new(self.daemon.clone(), access, identity, route, is_audited, &request);
+                return call.run(request, inner).map(Ok).boxed();
+            }
+            _ if is_root => return inner.oneshot(request).boxed(),
+            (None, _) => Status::unavailable("This node is not a swarm manager; call another one"),
+            (_, None) => Status::unimplemented("unknown method"),
+        };
+        std::future::ready(Ok(refusal.into_http())).boxed()
+    }
+}
+
+/// The node's own agent also calls as root, and changes nothing that a person has asked for.
+fn is_audited(route: &Route) -> bool {
+    let path = route.method.path;
+    (!route.is_read() || READS_OF_KEYS.contains(&path)) && Rule::of(path).need != Need::Node
+}
+
+/// One call. If it is dropped before its answer, its record says that the result is unknown.
+struct Call {
+    daemon: Arc<Daemon>,
+    access: Arc<Access>,
+    identity: Identity,
+    route: &'static Route,
+    rule: Rule,
+    entrance: Entrance,
+    /// The address of the client, or of the dashboard's browser.
+    source: Option<IpAddr>,
+    target: skep_access::Target,
+    /// Whether it is still to be recorded, also if it is let through.
+    is_audited: bool,
+}
+
+impl Call {
+    fn new(
+        daemon: Arc<Daemon>,
+        access: Arc<Access>,
+        identity: Identity,
+        route: &'static Route,
+        is_audited: bool,
+        request: &Request<Body>,
+    ) -> Call {
+        let entrance =
+            request.extensions().get::<Entrance>().cloned().unwrap_or(Entrance::ControlSocket);
+        let browser = || request.headers().get(BROWSER_ADDR)?.to_str().ok()?.parse().ok();
+        let source =
+            if entrance == Entrance::Dashboard { browser() } else { entrance.remote_addr() };
+        let rule = Rule::of(route.method.path);
+        Call {
+            daemon,
+            access,
+            identity,
+            route,
+            rule,
+            entrance,
+            source,
+            target: Default::default(),
+            is_audited,
+        }
+    }
+
+    async fn run<S>(mut self, mut request: Request<Body>, inner: S) -> Response<Body>
+    where
+        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    {
+        let principal = match self.admit(&mut request).await {
+            Ok(principal) => principal,
+            Err(status) => {
+                self.record(None, Outcome::refusal(&status));
+                return status.into_http();
+            }
+        };
+        let is_direct = request.extensions().get::<DirectCall>().is_some();
+        let Ok(response) = inner.oneshot(request).await;
+        let status = Status::from_header_map(response.headers());
+        if self.route.method.path == SIGN_IN {
+            self.access.count_failure(self.source, status.as_ref().map_or(Code::Ok, Status::code));
+        }
+        let outcome = Outcome::of(status.as_ref());
+        if self.is_audited || matches!(outcome, Outcome::Refused(_)) {
+            self.record(
+                response.headers().get(SIGNED_IN_USER).and_then(|name| name.to_str().ok()),
+                outcome,
+            );
+        }
+        match (principal, status) {
+            (None, _) => response,
+            (Some(principal), Some(status)) => {
+                self.scrubbed(&principal, status).map_or(response, Status::into_http)
+            }
+            (Some(principal), None) => {
+                self.filtered(principal, response, is_direct).unwrap_or_else(Status::into_http)
+            }
+        }
+    }
+
+    /// Checks everything that can be checked before the call is made. Returns the user, unless it is root or none is needed.
+    async fn admit(&mut self, request: &mut Request<Body>) -> Result<Option<Principal>, Status> {
+        let principal = match self.rule.need {
+            Need::Anybody
+                if self.route.method.path == SIGN_IN && self.access.is_throttled(self.source) =>
+            {
+                return Err(throttled());
+            }
+            Need::Anybody => None,
+            _ if self.identity == Identity::Root => None,
+            need => Some(self.access.admit(&self.identity, self.source, need).await?),
+        };
+        let is_restricted = principal.as_ref().is_some_and(|principal| !principal.is_admin());
+        if let Some(decode) = self.rule.decode.filter(|_| is_restricted || self.is_audited) {
+            let bytes_max = MAX_UNARY_BYTES
+                + if self.route.method.client_streaming { REQUEST_BYTES_MAX } else { 0 };
+            let (whole, messages) =
+                read_request(std::mem::take(request.body_mut()), bytes_max).await?;
+            *request.body_mut() = Body::new(Full::new(whole));
+            let decoded = decode(messages)?;
+            self.target = decoded.target(&self.access.store.view());
+            if principal.as_ref().is_some_and(|own| {
+                is_restricted && self.access.with_scope(own, |scope| decoded.check(scope)).is_err()
+            }) {
+                let (identity, now) = (&self.identity, self.access.clock.now().into());
+                self.access
+                    .decide_again(|tables| {
+                        decoded.check(&Scope {
+                            tables,
+                            principal: &Principal::of(tables, identity, now)?,
+                        })
+                    })
+                    .await?;
+            }
+        }
+        if is_restricted
+            && !self.route.is_read()
+            && matches!(self.rule.need, Need::Somewhere(needed) if needed >= Permission::Operate)
+        {
+            self.access.check_enforcers().await?;
+        }
+        Ok(principal)
+    }
+
+    /// The error without the names of other stacks' objects; `None` if it has none.
+    fn scrubbed(&self, principal: &Principal, status: Status) -> Option<Status> {
+        let mut text = status.message().to_owned();
+        // These only repeat what the client has sent.
+        if ![Code::NotFound, Code::AlreadyExists, Code::PermissionDenied].contains(&status.code()) {
+            self.access.with_scope(principal, |scope| scope.scrub(&mut text));
+        }
+        (text != status.message()).then(|| Status::new(status.code(), text))
+    }
+
+    fn filtered(
+        &self,
+        principal: Principal,
+        mut response: Response<Body>,
+        is_direct: bool,
+    ) -> Result<Response<Body>, Status> {
+        let (filter, is_stream) = (
+            self.rule.filter.filter(|_| !principal.is_admin()),
+            self.route.method.server_streaming,
+        );
+        if is_direct {
+            filter.map_or(Ok(()), |filter| {
+                self.access.with_scope(&principal, |scope| {
+                    (filter.direct)(response.extensions_mut(), scope)
+                })
+            })?;
+        } else if filter.is_some() || is_stream {
+            let user = UserResponse {
+                access: self.access.clone(),
+                identity: self.identity.clone(),
+                principal: principal.into(),
+                filter,
+                is_stream,
+            };
+            response = response.map(|body| user.wrap(body));
+        }
+        Ok(response)
+    }
+
+    /// `user` is the one who has signed in by the call.
+    fn record(&mut self, user: Option<&str>, outcome: Outcome) {
+        self.is_audited = false;
+        if self.identity != Identity::Root && !self.access.is_enabled() {
+            return;
+        }
+        let source = match (&self.entrance, self.source) {
+            (Entrance::Dashboard, Some(browser)) => format!("{}:{browser}", self.entrance),
+            (entrance, _) => entrance.to_string(),
+        };
+        let action = self.route.method.path.rsplit('/').next().unwrap_or_default();
+        let mut record = Record::new(
+            &self.daemon,
+            &self.identity,
+            source,
+            action.strip_prefix("Record").unwrap_or(action),
+        );
+        let skep_access::Target { object, stack } = std::mem::take(&mut self.target);
+        (record.object, record.stack) = (object, stack);
+        if self.route.method.path == SIGN_IN {
+            record.user = user.unwrap_or(Identity::Anonymous.name()).to_owned();
+        }
+        self.access.audit.add(record, outcome);
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        if self.is_audited {
+            self.record(None, Outcome::Unknown);
+        }
+    }
+}

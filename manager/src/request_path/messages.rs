@@ -1,0 +1,144 @@
+//! The gRPC messages in the bodies of calls: reads those of a request, and filters those of a response.
+
+use std::{future::pending, sync::Arc};
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use futures::{FutureExt as _, future::BoxFuture, stream};
+use http::HeaderMap;
+use http_body::Frame;
+use http_body_util::{BodyExt as _, LengthLimitError, Limited, StreamBody};
+use skep_access::{Principal, rules::Filter};
+use skep_client::identity::Identity;
+use tonic::{Status, body::Body};
+
+use crate::access::Access;
+
+/// Before each message: whether it is compressed, and its length.
+const PREFIX_BYTES: usize = 5;
+
+/// A longer reply is filtered on a blocking thread.
+const SHORT_MESSAGE_BYTES_MAX: usize = 1 << 20;
+
+/// Reads a whole request, and returns it with its messages.
+pub(super) async fn read_request(
+    body: Body,
+    bytes_max: usize,
+) -> Result<(Bytes, Vec<Bytes>), Status> {
+    let collected = Limited::new(body, bytes_max).collect().await.map_err(|error| {
+        match error.is::<LengthLimitError>() {
+            true => {
+                Status::resource_exhausted(format!("the request is larger than {bytes_max} bytes"))
+            }
+            false => Status::cancelled(format!("the request was not sent whole: {error}")),
+        }
+    })?;
+    let whole = collected.to_bytes();
+    let (mut rest, mut messages) = (whole.clone(), Vec::new());
+    while !rest.is_empty() {
+        let length = complete_length(&rest)?
+            .ok_or_else(|| Status::invalid_argument("the request is cut off"))?;
+        messages.push(rest.split_to(length).slice(PREFIX_BYTES..));
+    }
+    Ok((whole, messages))
+}
+
+/// The length of the first message with its prefix, if all of it is there.
+fn complete_length(data: &[u8]) -> Result<Option<usize>, Status> {
+    match data.split_first_chunk::<PREFIX_BYTES>() {
+        Some(([0, length @ ..], rest)) => {
+            let length = u32::from_be_bytes(*length) as usize;
+            Ok((rest.len() >= length).then_some(PREFIX_BYTES + length))
+        }
+        Some(_) => Err(Status::unimplemented("compressed messages are not supported")),
+        None => Ok(None),
+    }
+}
+
+/// The response of a user's call.
+pub(super) struct UserResponse {
+    pub access: Arc<Access>,
+    pub identity: Identity,
+    pub principal: Arc<Principal>,
+    pub filter: Option<Filter>,
+    /// A stream ends when the user loses a right.
+    pub is_stream: bool,
+}
+
+struct Reader {
+    response: UserResponse,
+    body: Body,
+    pending: BytesMut,
+    revoked: BoxFuture<'static, Status>,
+}
+
+impl UserResponse {
+    /// The body as the user gets it.
+    pub fn wrap(self, body: Body) -> Body {
+        let (access, identity, principal) =
+            (self.access.clone(), self.identity.clone(), self.principal.clone());
+        let revoked = match self.is_stream {
+            true => async move { access.revoked(&identity, &principal).await }.boxed(),
+            false => pending().boxed(),
+        };
+        let reader = Reader { response: self, body, pending: BytesMut::new(), revoked };
+        Body::new(StreamBody::new(stream::unfold(Some(reader), |reader| async {
+            let mut reader = reader?;
+            Some(match reader.next().await? {
+                Ok(frame) => (Ok::<_, Status>(frame), Some(reader)),
+                Err(status) => {
+                    let mut trailers = HeaderMap::new();
+                    (status.add_header(&mut trailers).map(|()| Frame::trailers(trailers)), None)
+                }
+            })
+        })))
+    }
+}
+
+impl Reader {
+    async fn next(&mut self) -> Option<Result<Frame<Bytes>, Status>> {
+        loop {
+            if let Some(filtered) = self.filter_pending().await.transpose() {
+                return Some(filtered.map(Frame::data));
+            }
+            let frame = tokio::select! {
+                biased;
+                status = &mut self.revoked => return Some(Err(status)),
+                frame = self.body.frame() => frame?,
+            };
+            match frame {
+                Ok(frame) if self.response.filter.is_some() && frame.is_data() => {
+                    self.pending.put(frame.into_data().ok()?)
+                }
+                other => return Some(other),
+            }
+        }
+    }
+
+    /// The next complete message of which the filter leaves something.
+    async fn filter_pending(&mut self) -> Result<Option<Bytes>, Status> {
+        while let Some((filter, length)) = self.response.filter.zip(complete_length(&self.pending)?)
+        {
+            let mut message = self.pending.split_to(length).freeze();
+            message.advance(PREFIX_BYTES);
+            let (access, principal) =
+                (self.response.access.clone(), self.response.principal.clone());
+            let apply = move || {
+                let filtered =
+                    access.with_scope(&principal, |scope| (filter.encoded)(message, scope))?;
+                Ok(filtered.map(|encoded| {
+                    [&[0][..], &(encoded.len() as u32).to_be_bytes(), &encoded].concat().into()
+                }))
+            };
+            let filtered: Result<Option<Bytes>, Status> = match length > SHORT_MESSAGE_BYTES_MAX {
+                true => skep_host::spawn_blocking(apply)
+                    .await
+                    .map_err(|error| Status::internal(error.to_string()))?,
+                false => apply(),
+            };
+            if let Some(framed) = filtered? {
+                return Ok(Some(framed));
+            }
+        }
+        Ok(None)
+    }
+}

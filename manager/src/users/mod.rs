@@ -1,0 +1,49 @@
+//! Users, their credentials, and their sign-ins.
+//!
+//! `service` is what administrators call, `sign_in` what everybody does. `accounts` has the transactions of both, and `oidc` talks
+//! to identity providers. Who may call what is decided in the request path.
+
+mod accounts;
+mod oidc;
+mod service;
+mod sign_in;
+
+use std::sync::Arc;
+
+use skep_store::{Refusal, Tx, View};
+use tonic::{Response, Status};
+
+pub(crate) use self::{accounts::credential_id, sign_in::SIGNED_IN_USER};
+use crate::{access::Access, control::errors::ControlError};
+
+/// The services Users and Authentication. Cheap to clone.
+#[derive(Clone)]
+pub struct UsersService {
+    access: Arc<Access>,
+    providers: Arc<oidc::Providers>,
+}
+
+impl UsersService {
+    /// For one manager.
+    pub fn new(access: Arc<Access>) -> UsersService {
+        UsersService { access, providers: Arc::default() }
+    }
+
+    async fn read(&self) -> Result<View, ControlError> {
+        self.access.group.read_barrier().await?;
+        Ok(self.access.store.view())
+    }
+
+    async fn write<R>(
+        &self,
+        transaction: impl FnOnce(&mut Tx) -> Result<R, ControlError>,
+    ) -> Result<Response<R>, Status> {
+        match self.access.store.update(transaction).await.map_err(ControlError::from) {
+            // A follower gets the call if the leader does not know the method.
+            Err(refused @ ControlError::Refused(Refusal::NotLeader)) => {
+                Err(self.access.check_enforcers().await.err().unwrap_or_else(|| refused.into()))
+            }
+            written => Ok(Response::new(written?)),
+        }
+    }
+}

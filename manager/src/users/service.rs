@@ -1,0 +1,326 @@
+//! `skep.v1.Users`.
+
+use std::time::Duration;
+
+use skep_access::policy::Exception;
+use skep_ca::users::{UserCa, credential_digest};
+use skep_objects::quote::bare;
+use skep_proto::{
+    prost_types,
+    skep::{self, CredentialKind, IdentityProvider, StackPolicy, User, users_server::Users},
+};
+use skep_resources::users;
+use skep_store::{BATCH_CHANGES_MAX, Tables, Tx};
+use tonic::{Request, Response, Status};
+
+use super::{
+    UsersService,
+    accounts::{self, NewCredential, check_name, check_stack, provider_of, save, user},
+};
+use crate::control::errors::ControlError;
+
+/// The longest life of a token or a certificate.
+const LIFETIME_MAX: Duration = Duration::from_secs(10 * 366 * 24 * 3600);
+
+/// The exceptions of a stack. Each check of a spec reads them.
+const EXCEPTIONS_MAX: usize = 1_000;
+
+/// The additional names in the certificates of managers.
+const HOSTS_MAX: usize = 100;
+
+#[tonic::async_trait]
+impl Users for UsersService {
+    async fn create_user(
+        &self,
+        request: Request<skep::CreateUserRequest>,
+    ) -> Result<Response<skep::CreateUserResponse>, Status> {
+        let request = request.into_inner();
+        check_name(&request.name)?;
+        self.write(|tx| {
+            if users::user(tx, &request.name).is_some() {
+                return Err(ControlError::Exists { what: format!("user {}", request.name) });
+            }
+            accounts::authority(tx)?;
+            save(tx, &accounts::new_user(&request.name, tx.now()))
+                .map(|()| skep::CreateUserResponse {})
+        })
+        .await
+    }
+
+    async fn list_users(
+        &self,
+        _: Request<skep::ListUsersRequest>,
+    ) -> Result<Response<skep::ListUsersResponse>, Status> {
+        let view = self.read().await?;
+        let mut users: Vec<User> = skep_resources::list(&view, &[]).flatten().collect();
+        users
+            .iter_mut()
+            .flat_map(|user| &mut user.credentials)
+            .for_each(|credential| credential.digest.clear());
+        users.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(Response::new(skep::ListUsersResponse { users }))
+    }
+
+    async fn remove_user(
+        &self,
+        request: Request<skep::RemoveUserRequest>,
+    ) -> Result<Response<skep::RemoveUserResponse>, Status> {
+        let request = request.into_inner();
+        self.write(|tx| {
+            user(tx, &request.name)?;
+            skep_resources::delete::<User>(tx, &[&request.name])?;
+            Ok(skep::RemoveUserResponse {})
+        })
+        .await
+    }
+
+    async fn add_grant(
+        &self,
+        request: Request<skep::AddGrantRequest>,
+    ) -> Result<Response<skep::AddGrantResponse>, Status> {
+        let request = request.into_inner();
+        self.write(|tx| accounts::add_grant(tx, &request.name, request.grant.unwrap_or_default()))
+            .await?;
+        let obstacle = self.access.check_enforcers().await.err();
+        Ok(Response::new(skep::AddGrantResponse {
+            warning: obstacle.map(|status| status.message().to_owned()).unwrap_or_default(),
+        }))
+    }
+
+    async fn remove_grant(
+        &self,
+        request: Request<skep::RemoveGrantRequest>,
+    ) -> Result<Response<skep::RemoveGrantResponse>, Status> {
+        let request = request.into_inner();
+        self.write(|tx| {
+            accounts::remove_grant(tx, &request.name, &request.grant.unwrap_or_default())
+                .map(|()| skep::RemoveGrantResponse {})
+        })
+        .await
+    }
+
+    async fn create_token(
+        &self,
+        request: Request<skep::CreateTokenRequest>,
+    ) -> Result<Response<skep::CreateTokenResponse>, Status> {
+        let request = request.into_inner();
+        let new = new_credential(CredentialKind::Token, request.lifetime, request.description)?;
+        self.write(|tx| {
+            let (token, credential) = new.add_token(tx, local_user(tx, &request.name)?)?;
+            Ok(skep::CreateTokenResponse {
+                token: token.expose().to_owned(),
+                credential: Some(credential),
+            })
+        })
+        .await
+    }
+
+    async fn create_certificate(
+        &self,
+        request: Request<skep::CreateCertificateRequest>,
+    ) -> Result<Response<skep::CreateCertificateResponse>, Status> {
+        let request = request.into_inner();
+        let new =
+            new_credential(CredentialKind::Certificate, request.lifetime, request.description)?;
+        self.write(|tx| {
+            let user = local_user(tx, &request.name)?;
+            let failed =
+                |error: skep_ca::users::UserCaError| ControlError::Internal(error.to_string());
+            let ca = UserCa::open(&with_host(tx, &request.host)?).map_err(failed)?;
+            let issued =
+                ca.issue(&user.name, accounts::time(tx.now()), new.lifetime).map_err(failed)?;
+            let credential = Some(new.add(tx, user, credential_digest(&issued.der))?);
+            Ok(skep::CreateCertificateResponse {
+                ca: ca.pem(),
+                certificate: issued.pem,
+                key: issued.key.to_string(),
+                credential,
+            })
+        })
+        .await
+    }
+
+    async fn remove_credential(
+        &self,
+        request: Request<skep::RemoveCredentialRequest>,
+    ) -> Result<Response<skep::RemoveCredentialResponse>, Status> {
+        let request = request.into_inner();
+        self.write(|tx| {
+            let mut user = user(tx, &request.name)?;
+            let Some(at) =
+                user.credentials.iter().position(|credential| credential.id == request.id)
+            else {
+                // The text may be the token itself.
+                return Err(ControlError::Absent(format!(
+                    "{0} has no credential with this ID (see 'skep user inspect {0}')",
+                    bare(&user.name)
+                )));
+            };
+            user.credentials.remove(at);
+            save(tx, &user).map(|()| skep::RemoveCredentialResponse {})
+        })
+        .await
+    }
+
+    async fn get_policy(
+        &self,
+        request: Request<skep::GetPolicyRequest>,
+    ) -> Result<Response<skep::StackPolicy>, Status> {
+        let request = request.into_inner();
+        Ok(Response::new(users::policy(&*self.read().await?, &request.stack)))
+    }
+
+    async fn update_policy(
+        &self,
+        request: Request<skep::UpdatePolicyRequest>,
+    ) -> Result<Response<skep::StackPolicy>, Status> {
+        let request = request.into_inner();
+        check_stack(&request.stack)?;
+        self.write(|tx| {
+            let policy = updated(users::policy(tx, &request.stack), &request)?;
+            save(tx, &policy).map(|()| policy)
+        })
+        .await
+    }
+
+    async fn set_provider(
+        &self,
+        request: Request<skep::SetProviderRequest>,
+    ) -> Result<Response<skep::SetProviderResponse>, Status> {
+        let request = request.into_inner();
+        let provider = request.provider.unwrap_or_default();
+        check_name(&provider.name)?;
+        self.providers.check(&provider).await?;
+        self.write(|tx| {
+    if accounts::provider(tx, &provider.name).is_ok_and(|old| old.issuer != provider.issuer) {
+        return Err(ControlError::Precondition(format!(
+            "provider {} has another issuer, whose grants must not pass to this one; remove it first", provider.name
+        )));
+    }
+    accounts::authority(tx)?;
+    save(tx, &provider).map(|()| skep::SetProviderResponse {})
+}).await
+    }
+
+    async fn list_providers(
+        &self,
+        _: Request<skep::ListProvidersRequest>,
+    ) -> Result<Response<skep::ListProvidersResponse>, Status> {
+        let view = self.read().await?;
+        let providers = skep_resources::list(&view, &[])
+            .flatten()
+            .map(|own| IdentityProvider { client_secret: String::new(), ..own });
+        Ok(Response::new(skep::ListProvidersResponse { providers: providers.collect() }))
+    }
+
+    async fn remove_provider(
+        &self,
+        request: Request<skep::RemoveProviderRequest>,
+    ) -> Result<Response<skep::RemoveProviderResponse>, Status> {
+        let request = request.into_inner();
+        while !self.write(|tx| remove_part_of_provider(tx, &request.name)).await?.into_inner() {}
+        Ok(Response::new(skep::RemoveProviderResponse {}))
+    }
+}
+
+fn new_credential(
+    kind: CredentialKind,
+    lifetime: Option<prost_types::Duration>,
+    description: String,
+) -> Result<NewCredential, ControlError> {
+    let lifetime = lifetime.and_then(|lifetime| Duration::try_from(lifetime).ok());
+    let lifetime =
+        lifetime.filter(|lifetime| (Duration::from_secs(1)..=LIFETIME_MAX).contains(lifetime));
+    let lifetime = lifetime.ok_or_else(|| {
+        ControlError::argument(
+            "a credential must expire after at least a second, and at most ten years",
+        )
+    })?;
+    Ok(NewCredential { kind, lifetime, description, groups: Vec::new() })
+}
+
+fn local_user(tables: &Tables, name: &str) -> Result<User, ControlError> {
+    match provider_of(name) {
+        Some(provider) => Err(ControlError::argument(format!(
+            "{} signs in with provider {}; create a local user for this",
+            bare(name),
+            bare(provider)
+        ))),
+        None => user(tables, name),
+    }
+}
+
+/// The CA, after adding a name to the certificates of managers.
+fn with_host(tx: &mut Tx, host: &str) -> Result<skep::UserAuthority, ControlError> {
+    let mut authority = accounts::authority(tx)?;
+    if host.is_empty() || authority.hosts.iter().any(|known| known == host) {
+        return Ok(authority);
+    }
+    if !UserCa::is_host(host) {
+        return Err(ControlError::argument(format!(
+            "{} is neither a host name nor an address",
+            bare(host)
+        )));
+    }
+    if authority.hosts.len() >= HOSTS_MAX {
+        return Err(ControlError::Precondition(format!(
+            "the managers have {HOSTS_MAX} names already; use one of them"
+        )));
+    }
+    authority.hosts.push(host.to_owned());
+    save(tx, &authority).map(|()| authority)
+}
+
+fn updated(
+    mut policy: StackPolicy,
+    request: &skep::UpdatePolicyRequest,
+) -> Result<StackPolicy, ControlError> {
+    let too_many =
+        || ControlError::argument(format!("a stack can have at most {EXCEPTIONS_MAX} exceptions"));
+    if request.add.len().max(request.remove.len()) > EXCEPTIONS_MAX {
+        return Err(too_many());
+    }
+    let parse = |text: &String| {
+        text.parse::<Exception>()
+            .map_err(|why| ControlError::argument(format!("exception {}: {why}", bare(text))))
+    };
+    let remove = |policy: &mut StackPolicy, exception: &Exception| {
+        policy
+            .exceptions
+            .extract_if(.., |own| own.parse().is_ok_and(|own| exception.replaces(&own)))
+            .count()
+    };
+    for text in &request.remove {
+        if remove(&mut policy, &parse(text)?) == 0 {
+            let stack = &request.stack;
+            return Err(ControlError::Absent(format!(
+                "stack {stack} has no exception {} (see 'skep stack allow {stack}')",
+                bare(text)
+            )));
+        }
+    }
+    for text in &request.add {
+        let exception = parse(text)?;
+        remove(&mut policy, &exception);
+        policy.exceptions.push(exception.to_string());
+    }
+    policy.exceptions.sort();
+    if policy.exceptions.len() > EXCEPTIONS_MAX { Err(too_many()) } else { Ok(policy) }
+}
+
+/// Removes some of a provider's users and groups, and after the last of them the provider. Returns whether that is done.
+fn remove_part_of_provider(tx: &mut Tx, name: &str) -> Result<bool, ControlError> {
+    /// So many users with all their credentials fit into a transaction.
+    const USERS_AT_ONCE: usize = BATCH_CHANGES_MAX / 20;
+
+    accounts::provider(tx, name)?;
+    let users = skep_resources::list::<User>(tx, &[])
+        .flatten()
+        .filter(|user| provider_of(&user.name) == Some(name));
+    let users: Vec<User> = users.take(USERS_AT_ONCE).collect();
+    users.iter().try_for_each(|user| skep_resources::delete::<User>(tx, &[&user.name]))?;
+    if users.is_empty() {
+        skep_resources::delete::<IdentityProvider>(tx, &[name])?;
+    }
+    Ok(users.is_empty())
+}

@@ -51,7 +51,10 @@ pub enum Target {
 
 /// The value of the token's variable, unless it is empty.
 pub fn token_variable() -> Option<Zeroizing<String>> {
-    env::var(TOKEN_VARIABLE).ok().map(Zeroizing::new).filter(|text| !text.trim().is_empty())
+    let text = Zeroizing::new(env::var(TOKEN_VARIABLE).ok()?);
+    // Some files of variables keep the quotes.
+    let text = text.trim().trim_matches(['"', '\'']);
+    (!text.is_empty()).then(|| Zeroizing::new(text.to_owned()))
 }
 
 impl Choice {

@@ -87,6 +87,14 @@ fn undiagnosed(refusal: &Status) -> Finding {
         let what = "this skepd cannot diagnose its swarm: it is of an older release than skep";
         return Finding::new(ID, Severity::Unchecked, what, "Upgrade it.");
     }
+    if matches!(refusal.code(), Code::PermissionDenied | Code::Unauthenticated) {
+        return Finding::new(
+            ID,
+            Severity::Problem,
+            one_line(refusal.message()),
+            "Ask an administrator for that role.",
+        );
+    }
     let what = format!("the daemon did not finish its diagnosis: {}", one_line(refusal.message()));
     Finding::new(ID, Severity::Unchecked, what, "Try again with a longer --timeout.")
 }

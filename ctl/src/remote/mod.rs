@@ -33,6 +33,12 @@ impl Credential {
     /// Reads a token of either kind.
     pub fn parse(text: &str, ca: Option<CaDigest>) -> Result<Credential, Failure> {
         let text = text.trim();
+        if text.starts_with("SWMTKN-") {
+            return Err(Failure::Invalid(
+                "this is a join token for nodes; 'skep user token' creates one for a user"
+                    .to_owned(),
+            ));
+        }
         if !text.starts_with("eyJ") {
             return text
                 .parse()
@@ -122,7 +128,8 @@ async fn exchange(connection: &Connection, request: SignInRequest) -> Result<Use
         .map_err(|_| Failure::Incomplete { doing: "sign in".to_owned(), missing: "token" })
 }
 
-async fn identity(connection: &Connection) -> Result<GetIdentityResponse, Failure> {
+/// Who the connection is to the swarm.
+pub async fn identity(connection: &Connection) -> Result<GetIdentityResponse, Failure> {
     let reply =
         connection.authentication().get_identity(connection.request(GetIdentityRequest {})).await;
     Ok(reply.map_err(Failure::call("sign in"))?.into_inner())

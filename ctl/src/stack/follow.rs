@@ -8,9 +8,12 @@ use skep_deployer::{
     describe,
     history::{History, is_unfinished},
 };
-use skep_proto::canary::WAITING_MESSAGE;
 use skep_proto::skep::{
     ChangeAction, Deployment, DeploymentPlan, DeploymentRequest, DeploymentState, ServiceChange,
+};
+use skep_proto::{
+    canary::{WAITING_MESSAGE, step_message},
+    swarmkit::Service,
 };
 use tokio::time::{Instant, sleep_until};
 
@@ -25,6 +28,7 @@ use crate::{
     errors::{Failure, one_line},
     input::wire_duration,
     output::Output,
+    resolve::resolve,
     service::{
         dry_run::DryRun,
         wait::{Display, WaitOptions},
@@ -112,7 +116,7 @@ pub async fn follow(
             continue;
         }
         display.show(&progress(&last), None, Instant::now());
-        if awaits_promotion(&last) {
+        if awaits_promotion(&last) && has_canaries(&session.connection, &last).await {
             display.end();
             let stack = one_line(stack);
             eprintln!(
@@ -153,6 +157,19 @@ fn awaits_promotion(deployment: &Deployment) -> bool {
         .filter(|service| !service.has_converged && !service.summary.is_empty())
         .peekable();
     underway.peek().is_some() && underway.all(|service| service.summary.ends_with(WAITING_MESSAGE))
+}
+
+/// The progress of a deployment lags a moment behind a promotion, so the services decide.
+async fn has_canaries(connection: &Connection, deployment: &Deployment) -> bool {
+    for waiting in
+        deployment.progress.iter().filter(|service| service.summary.ends_with(WAITING_MESSAGE))
+    {
+        let service = resolve::<Service>(connection, &waiting.name).await;
+        if service.is_ok_and(|service| step_message(&service).is_none()) {
+            return false;
+        }
+    }
+    true
 }
 
 /// Reports how a deployment has ended.

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use skep_deployer::{history::is_copy, payload::Kind};
-use skep_proto::swarmkit::{Network, Node, Service, Task, list_tasks_request::Filters};
+use skep_proto::{
+    roles::Permission,
+    swarmkit::{Network, Node, Service, Task, list_tasks_request::Filters},
+};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
@@ -18,6 +21,7 @@ use crate::{
     errors::{Failure, one_line},
     name_arg::NameArg,
     objects::{Selection, Stored},
+    remote,
     session::Session,
     shapes::words,
     stored::all_done,
@@ -59,6 +63,7 @@ impl Remove {
 
     async fn remove(&self, session: &mut Session, stack: &str) -> Result<(), Failure> {
         let Session { connection, output } = session;
+        check_permission(connection, stack).await?;
         let cancelled = deployments::cancel(connection, stack).await?;
         let services = services(connection, stack).await?;
         let mut payloads = payloads::list(connection, Kind::Secret, of_stack(stack)).await?;
@@ -134,6 +139,17 @@ impl Remove {
             // Most tasks stop at once, so the first pauses are short.
             sleep((started.elapsed() / 2).clamp(FIRST_POLL_DELAY, POLL_INTERVAL)).await;
         }
+    }
+}
+
+/// An operator may cancel deployments, which is the first step, and nothing after it. So it is refused beforehand, by the last step.
+async fn check_permission(connection: &Connection, stack: &str) -> Result<(), Failure> {
+    match remote::identity(connection).await {
+        Ok(own) if !own.grants.iter().any(|grant| grant.gives(Permission::Deploy, Some(stack))) => {
+            deployments::clear(connection, stack).await
+        }
+        // Older daemons have no users.
+        _ => Ok(()),
     }
 }
 

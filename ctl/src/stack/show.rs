@@ -74,9 +74,12 @@ pub async fn dry_run(session: &mut Session, request: &DeploymentRequest) -> Resu
         }
         show_service(session, change)?;
         if has_placement {
-            has_placement =
-                show_tasks(session, &directory, live.get(change.name.as_str()).copied(), change)
-                    .await?;
+            let live = live.get(change.name.as_str()).copied();
+            has_placement = match show_tasks(session, &directory, live, change).await {
+                // An operator may see what a rollback changes, but not plan other specs.
+                Err(failure) if failure.code() == Some(tonic::Code::PermissionDenied) => false,
+                shown => shown?,
+            };
         }
     }
     Err(Failure::Changes)

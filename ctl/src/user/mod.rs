@@ -123,10 +123,7 @@ pub async fn run(command: Command, mut session: Session) -> Result<(), Failure> 
             if !warning.is_empty() {
                 eprintln!("Warning: {warning}");
             }
-            output.line(format!(
-                "{name} is now {grant}{}.",
-                if grant.stack.is_empty() && role != Role::Admin { " of all stacks" } else { "" }
-            ))
+            output.line(format!("{name} is now {}.", spelled_out(&grant)))
         }
         Command::Ls(options) => output.list(
             COLUMNS,
@@ -170,7 +167,7 @@ impl Revoke {
                         connection.request(RemoveGrantRequest { name, grant: Some(grant.clone()) });
                     (
                         connection.users().remove_grant(request).await.map(drop),
-                        format!("is no longer {grant}"),
+                        format!("is no longer {}", spelled_out(&grant)),
                     )
                 }
                 None => {
@@ -186,6 +183,11 @@ impl Revoke {
         revoked.map_err(Failure::call("revoke it"))?;
         session.output.line(format!("{} {what}.", self.name))
     }
+}
+
+fn spelled_out(grant: &Grant) -> String {
+    let is_for_all = grant.stack.is_empty() && grant.role() != Role::Admin;
+    format!("{grant}{}", if is_for_all { " of all stacks" } else { "" })
 }
 
 async fn list(connection: &Connection) -> Result<Vec<User>, Failure> {

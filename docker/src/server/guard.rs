@@ -11,7 +11,7 @@ use http::{Method, StatusCode, request::Parts};
 use parking_lot::Mutex;
 use skep_client::identity::Identity;
 use skep_proto::roles::Permission;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::{Context, Server, engine::FromEngine, error::ApiError, permissions, stock_swarm};
 
@@ -64,6 +64,10 @@ impl Server {
             .await
         {
             Ok(client) => client,
+            Err(refusal) if refusal.code() == Code::ResourceExhausted => {
+                return ApiError::new(StatusCode::TOO_MANY_REQUESTS, refusal.message())
+                    .into_response();
+            }
             Err(refusal) => return ApiError::of_daemon(refusal).into_response(),
         };
         let change = (!head.method.is_safe()).then(|| (head.method.clone(), head.uri.clone()));

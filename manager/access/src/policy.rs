@@ -8,6 +8,8 @@ use skep_store::{Kind, Tables};
 /// The longest exception.
 const EXCEPTION_BYTES_MAX: usize = 512;
 
+/// Stands for a name in help texts and refusals.
+pub(crate) const ANY_NAME: &str = "NAME";
 /// The replicas of a service, unless the policy says otherwise.
 const DEFAULT_REPLICAS_MAX: u64 = 100;
 
@@ -24,6 +26,8 @@ pub enum Feature {
     LogDrivers,
     /// Subnets and addresses of its own choice.
     Subnets,
+    /// Names on a shared network that others have too.
+    Aliases,
     /// All labels of reverse proxies.
     ProxyLabels,
     /// Prometheus queries of canaries.
@@ -32,12 +36,13 @@ pub enum Feature {
     Discovery,
 }
 
-const FEATURES: [(Feature, &str); 8] = [
+const FEATURES: [(Feature, &str); 9] = [
     (Feature::Placement, "placement"),
     (Feature::Sysctls, "sysctls"),
     (Feature::Devices, "devices"),
     (Feature::LogDrivers, "log-drivers"),
     (Feature::Subnets, "subnets"),
+    (Feature::Aliases, "aliases"),
     (Feature::ProxyLabels, "proxy-labels"),
     (Feature::Queries, "queries"),
     (Feature::Discovery, "discovery"),
@@ -99,7 +104,10 @@ impl FromStr for Exception {
         }
         let (kind, value) = text.split_once('=').unwrap_or((text, ""));
         let (kind, value) = (kind.trim().to_ascii_lowercase(), value.trim());
-        let shared = |kind| Ok(Exception::Shared(kind, value.to_owned()));
+        let shared = |kind| match value == ANY_NAME || value.contains([',', ' ']) {
+            true => Err(format!("write the name of one {kind}, as in {kind}=proxy")),
+            false => Ok(Exception::Shared(kind, value.to_owned())),
+        };
         match kind.as_str() {
             _ if value.is_empty() => FEATURES
                 .iter()

@@ -124,16 +124,19 @@ pub fn spec_to_store(
         container.pull_options =
             container_of(&stored).and_then(|stored| stored.pull_options.clone());
     }
-    let whole = scope.require_for(Deploy, Kind::Service, stack_of(&service));
-    match (whole.and_then(|()| checker_for(scope, &service)?.service(Some(&stored), &sent)), scaled)
-    {
+    let check = |spec: &ServiceSpec| {
+        scope.require_for(Deploy, Kind::Service, stack_of(&service))?;
+        checker_for(scope, &service)?.service(Some(&stored), spec)
+    };
+    match (check(&sent), scaled) {
         (Ok(()), _) => Ok(sent),
-        (Err(_), Some(scaled)) => {
+        // If the scaled spec passes, the refusal is about a field that Docker's form of a spec lacks.
+        (Err(_), Some(scaled)) if check(&scaled).is_err() => {
             Checker::new(scope.tables, stack_of(&service).unwrap_or_default())
                 .scale(&stored, &scaled)
                 .map(|()| scaled)
         }
-        (Err(refusal), None) => Err(refusal),
+        (Err(refusal), _) => Err(refusal),
     }
 }
 
@@ -289,9 +292,22 @@ fn services(scope: &Scope<'_>, permission: Permission, ids: &[String]) -> Result
 }
 
 fn released(scope: &Scope<'_>, request: &skep::ReleaseSlotsRequest) -> Result<(), Refusal> {
-    let service =
-        scope.object::<Service>(Deploy, named::<Service>(scope, &request.service_name)?.id())?;
-    match checker_for(scope, &**service)?.has(Feature::Placement) || request.to_node_id.is_empty() {
+    let checker = match named::<Service>(scope, &request.service_name) {
+        Ok(service) => checker_for(scope, &**scope.object::<Service>(Deploy, service.id())?)?,
+        // The slots of a removed service remain, and have only its name.
+        Err(missing) => {
+            let stacks = scope
+                .principal
+                .grants
+                .iter()
+                .filter(|grant| grant.has(Deploy) && !grant.stack.is_empty());
+            let mut checkers = stacks.map(|grant| Checker::new(scope.tables, &grant.stack));
+            checkers
+                .find(|checker| checker.owns_name(&request.service_name.to_lowercase()))
+                .ok_or(missing)?
+        }
+    };
+    match checker.has(Feature::Placement) || request.to_node_id.is_empty() {
         true => Ok(()),
         false => Err(Refusal::Denied(
             "choosing a node needs the exception 'placement'; see 'skep stack allow'".to_owned(),

@@ -10,7 +10,10 @@ use skep_proto::{
 };
 use skep_store::{By, Object, Tables};
 
-use crate::scope::{stack_in, stack_of_task};
+use crate::{
+    scope::{stack_in, stack_of_task},
+    spec::replicas,
+};
 
 /// Objects that are named of a list.
 const LISTED_MAX: usize = 5;
@@ -41,7 +44,7 @@ macro_rules! targets {
 
 targets! {
     swarmkit::CreateServiceRequest: |request, _| annotated(request.spec.as_ref().and_then(|spec| spec.annotations.as_ref()));
-    swarmkit::UpdateServiceRequest: |request, tables| stored::<Service>(tables, &request.service_id).with(if request.rollback() == Rollback::Previous { "rollback" } else { "" });
+    swarmkit::UpdateServiceRequest: |request, tables| stored::<Service>(tables, &request.service_id).with(&update(tables, request));
     swarmkit::RemoveServiceRequest: |request, tables| stored::<Service>(tables, &request.service_id);
     swarmkit::RemoveTaskRequest: |request, tables| task(tables, &request.task_id);
     swarmkit::CreateNetworkRequest: |request, _| annotated(request.spec.as_ref().and_then(|spec| spec.annotations.as_ref()));
@@ -116,6 +119,19 @@ fn stored<T: Object>(tables: &Tables, id_or_name: &str) -> Target {
         .get_text::<T>(id_or_name)
         .or_else(|| tables.find_one::<T>(By::Name(id_or_name.to_owned())));
     found.map_or_else(|| named(id_or_name), |object| annotated(object.annotations()))
+}
+
+/// What is notable about an update.
+fn update(tables: &Tables, request: &swarmkit::UpdateServiceRequest) -> String {
+    let old =
+        tables.get_text::<Service>(&request.service_id).and_then(|service| service.spec.as_ref());
+    let restarts = |spec: &swarmkit::ServiceSpec| spec.task.as_ref().map(|task| task.force_update);
+    match old.zip(request.spec.as_ref()) {
+        _ if request.rollback() == Rollback::Previous => "rollback".to_owned(),
+        Some((old, new)) if replicas(old) != replicas(new) => format!("{} replicas", replicas(new)),
+        Some((old, new)) if restarts(old) != restarts(new) => "restart".to_owned(),
+        _ => String::new(),
+    }
 }
 
 fn task(tables: &Tables, id: &str) -> Target {

@@ -49,7 +49,8 @@ async fn an_object_of_a_newer_version_is_neither_read_nor_replaced() {
     let object = deployment("shop", 1);
     let Ok(Write::Create(resource)) = put(&store.view(), &object) else { panic!("not new") };
     let mut newer: Resource = resource;
-    newer.payload.as_mut().unwrap().type_url = "skep.v1.Deployment/2".into();
+    newer.payload.as_mut().unwrap().type_url =
+        format!("skep.v1.Deployment/{}", <Deployment as crate::Typed>::VERSION + 1);
     assert!(apply(&store, &Write::Create(newer)).await);
     let error = ReadError::Newer("skep.deployment/shop/1/".into());
     assert_eq!(get::<Deployment>(&store.view(), &object.key()), Err(error.clone()));

@@ -1,12 +1,14 @@
 //! Checks everything that a plan creates or updates by the rules of the Control service, before anything is written.
 
+use std::collections::HashMap;
+
 use skep_access::spec::Checker;
 use skep_deployer::{
     Plan, Refused, Write,
     payload::{Kind, Payload},
-    references::{by_id, without_missing},
+    references::{by_id, container, without_missing},
 };
-use skep_proto::swarmkit::{Service, ServiceSpec};
+use skep_proto::swarmkit::{Service, ServiceSpec, container_spec::PullOptions};
 use skep_store::{By, Tables};
 
 use crate::control::{errors::ControlError, network, service, validate};
@@ -35,14 +37,24 @@ pub(super) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
 /// Checks the services that a plan creates or changes by the policy of the stack. The transactions that write them do so again.
 pub(super) fn allowed(tables: &Tables, stack: &str, plan: &Plan) -> Result<(), ControlError> {
     let mut specs = Vec::new();
-    for change in &plan.changes.services {
+    let credentials: HashMap<u32, &String> = (plan.credentials.iter())
+        .flat_map(|entry| entry.services.iter().map(|index| (*index, &entry.registry_auth)))
+        .collect();
+    for (index, change) in (0..).zip(&plan.changes.services) {
         let Some(spec) = &change.new else { continue };
-        let spec =
+        let mut spec =
             plan.with_ids(tables, spec).map_err(|Refused(why)| ControlError::argument(why))?;
+        if let Some(auth) = credentials.get(&index)
+            && let Some(container) = spec.task.as_deref_mut().and_then(container)
+        {
+            container.pull_options = Some(PullOptions { registry_auth: (*auth).clone() });
+        }
         let old = tables.find_one::<Service>(By::Name(change.name.clone()));
         specs.push((old.and_then(|old| old.spec.as_ref()), spec));
     }
-    Ok(Checker::new(tables, stack).services(specs.iter().map(|(old, spec)| (*old, spec)))?)
+    Ok(Checker::new(tables, stack)
+        .with_names()
+        .services(specs.iter().map(|(old, spec)| (*old, spec)))?)
 }
 
 fn new_payload(payload: &Payload) -> Result<(), ControlError> {

@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
-use skep_access::policy::Exception;
+use skep_access::{policy::Exception, spec::Checker};
 use skep_ca::users::{UserCa, credential_digest};
-use skep_objects::quote::bare;
+use skep_objects::{labels::STACK, quote::bare};
 use skep_proto::{
     prost_types,
+    roles::Permission,
     skep::{self, CredentialKind, IdentityProvider, StackPolicy, User, users_server::Users},
+    swarmkit::Service,
 };
 use skep_resources::users;
-use skep_store::{BATCH_CHANGES_MAX, Tables, Tx};
+use skep_store::{BATCH_CHANGES_MAX, Object as _, Tables, Tx};
 use tonic::{Request, Response, Status};
 
 use super::{
@@ -79,12 +81,13 @@ impl Users for UsersService {
         request: Request<skep::AddGrantRequest>,
     ) -> Result<Response<skep::AddGrantResponse>, Status> {
         let request = request.into_inner();
-        self.write(|tx| accounts::add_grant(tx, &request.name, request.grant.unwrap_or_default()))
-            .await?;
-        let obstacle = self.access.check_enforcers().await.err();
-        Ok(Response::new(skep::AddGrantResponse {
-            warning: obstacle.map(|status| status.message().to_owned()).unwrap_or_default(),
-        }))
+        let grant = request.grant.unwrap_or_default();
+        self.write(|tx| accounts::add_grant(tx, &request.name, grant.clone())).await?;
+        let warning = match self.access.check_enforcers().await {
+            Err(obstacle) => Some(obstacle.message().to_owned()),
+            Ok(()) => stack_warning(&self.access.store.view(), &grant),
+        };
+        Ok(Response::new(skep::AddGrantResponse { warning: warning.unwrap_or_default() }))
     }
 
     async fn remove_grant(
@@ -221,6 +224,21 @@ impl Users for UsersService {
         while !self.write(|tx| remove_part_of_provider(tx, &request.name)).await?.into_inner() {}
         Ok(Response::new(skep::RemoveProviderResponse {}))
     }
+}
+
+/// What the user would otherwise find out at their first change of the stack.
+fn stack_warning(tables: &Tables, grant: &skep::Grant) -> Option<String> {
+    let stack = Some(&grant.stack).filter(|stack| !stack.is_empty())?;
+    if !tables
+        .all::<Service>()
+        .any(|service| service.annotations().and_then(|own| own.labels.get(STACK)) == Some(stack))
+    {
+        return Some(format!("stack {stack} has no services yet"));
+    }
+    let checker =
+        grant.has(Permission::Operate).then(|| Checker::new(tables, stack).with_names())?;
+    let refusal = checker.stored_services().err()?;
+    Some(format!("this role cannot update or roll back all of the stack: {refusal}"))
 }
 
 fn new_credential(

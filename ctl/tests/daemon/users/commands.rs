@@ -99,6 +99,7 @@ fn each_role_does_its_work_and_is_named_as_the_author() {
                 "viewer: skep service history --format id,author shop_web | xargs",
                 "4 operator 3 deployer 2 deployer 1 deployer",
             ),
+            ("operator: skep stack diff shop", "exit 10"),
             ("operator: skep stack rollback --to 1 shop", "exit 0"),
             ("operator: skep stack rm shop", "lacks the permission 'deploy'"),
             ("deployer: skep swarm join-token manager", "lacks the permission 'administer'"),
@@ -114,6 +115,44 @@ fn each_role_does_its_work_and_is_named_as_the_author() {
             ),
             ("cat skep-dev-*/manager-1/state/audit/*", "!hunter2"),
             ("cat skep-dev-*/manager-1/state/audit/*", "!SKEPTKN"),
+        ],
+    );
+}
+
+#[test]
+fn a_pipeline_takes_over_a_stack_with_canaries_and_a_sticky_volume() {
+    let daemon = with_users();
+    let labels = "deploy: { replicas: 2, labels: { skep.canary: '1', skep.sticky: 'true' },";
+    daemon.write(
+        "shop.yml",
+        &STACK.replace("deploy: {", labels).replace("secrets: [key]", "networks: [proxy]").replace(
+            "secrets:\n  key: { file: shop.yml }",
+            "networks:\n  proxy: { external: true }",
+        ),
+    );
+    check(
+        &daemon,
+        &[
+            (
+                "skep network create --driver overlay proxy && skep stack deploy -c shop.yml blog",
+                "exit 0",
+            ),
+            (
+                "skep user grant deployer deployer --stack blog",
+                "'skep stack allow blog network=proxy'",
+            ),
+            ("skep stack allow shop network=NAME", "write the name of one network"),
+            (
+                "deployer: skep stack deploy -c shop.yml shop",
+                "'skep stack allow shop network=proxy aliases'",
+            ),
+            ("skep stack allow shop network=proxy aliases", "exit 0"),
+            ("deployer: skep stack deploy -c shop.yml shop", "exit 0"),
+            ("deployer: TAG=2 skep stack deploy -c shop.yml shop", "Deployment 2 holds"),
+            ("operator: skep stack rm shop", "lacks the permission 'deploy'"),
+            ("skep stack status shop", "!cancelled"),
+            ("operator: skep stack promote shop", "!holds"),
+            ("deployer: skep stack rm shop && skep service release shop_web", "exit 0"),
         ],
     );
 }

@@ -380,7 +380,8 @@ fn assert_denied<T: std::fmt::Debug>(result: Result<T, Status>, text: &str, path
     assert!(
         status.code() == Code::PermissionDenied
             && status.message().contains(text)
-            && !status.message().contains(MARKER),
+            // A file has the names of what it refers to.
+ && (!status.message().contains(MARKER) || path == "deployment" && text.ends_with(" outside")),
         "{text} on {path}: {status}"
     );
 }

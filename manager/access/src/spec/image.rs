@@ -1,5 +1,8 @@
 //! Images. A node runs an image that it has without asking the registry, and credentials stay with a service.
 
+use std::collections::BTreeMap;
+
+use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use skep_objects::quote::bare;
 use skep_proto::swarmkit::{ContainerSpec, Service};
 use skep_shapes::image::{DOCKER_HUB, ImageReference};
@@ -10,6 +13,9 @@ use crate::{policy::Exception, scope::stack_of};
 /// The beginning of the repositories of Docker's official images, which everybody can pull.
 const OFFICIAL: &str = "docker.io/library/";
 
+/// Fields of a login that an engine does not send to the registry.
+const IGNORED_FIELDS: [&str; 3] = ["serveraddress", "email", "auth"];
+
 /// The registry and the path of an image, in one spelling.
 pub(crate) fn repository(image: &str) -> Option<String> {
     let image = ImageReference::parse(image)?;
@@ -19,12 +25,21 @@ pub(crate) fn repository(image: &str) -> Option<String> {
     })
 }
 
-fn credentials(container: &ContainerSpec) -> Option<&str> {
-    container
-        .pull_options
-        .as_ref()
-        .map(|options| options.registry_auth.as_str())
-        .filter(|auth| !auth.is_empty())
+fn auth(container: &ContainerSpec) -> Option<&str> {
+    let auth = container.pull_options.as_ref().map(|options| options.registry_auth.as_str());
+    auth.filter(|auth| !auth.is_empty())
+}
+
+/// The login in the header X-Registry-Auth, in one spelling. Clients also send it empty. What cannot be read counts as a login.
+fn login(auth: &str) -> Option<BTreeMap<String, String>> {
+    let json = BASE64_URL_SAFE_NO_PAD.decode(auth.trim_end_matches('=')).unwrap_or_default();
+    let Ok(fields) = serde_json::from_slice::<BTreeMap<String, String>>(&json) else {
+        return Some([(String::new(), auth.to_owned())].into());
+    };
+    let fields = fields.into_iter().map(|(name, value)| (name.to_lowercase(), value));
+    let login = fields
+        .filter(|(name, value)| !value.is_empty() && !IGNORED_FIELDS.contains(&name.as_str()));
+    Some(login.collect()).filter(|login: &BTreeMap<_, _>| !login.is_empty())
 }
 
 /// Whether an engine could take the name for the ID of an image, or for its beginning.
@@ -44,8 +59,9 @@ impl Checker<'_> {
             return Ok(());
         }
         let (exception, shown) = (Exception::Image(name.clone()), bare(&name));
-        let own = credentials(container);
-        if own.is_some() && own == old.and_then(credentials) {
+        // A spec without credentials keeps those of the service.
+        let own = auth(container).or(old.and_then(auth)).and_then(login);
+        if own.is_some() && own == old.and_then(auth).and_then(login) {
             return self.needs(
                 exception,
                 &format!("using the service's stored registry credentials for image {shown}"),
@@ -53,7 +69,7 @@ impl Checker<'_> {
         }
         // Who has the same credentials can pull the image anyway.
         let is_private = |other: &ContainerSpec| {
-            credentials(other).is_some_and(|theirs| Some(theirs) != own) && is_same(other)
+            is_same(other) && auth(other).and_then(login).is_some_and(|theirs| Some(theirs) != own)
         };
         let mut others = self
             .tables
@@ -68,5 +84,20 @@ impl Checker<'_> {
             ),
             false => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logins_are_compared_by_their_content() {
+        let of = |json: &str| login(&base64::prelude::BASE64_URL_SAFE.encode(json));
+        assert_eq!(of("{}").or(of(r#"{"username":"","serveraddress":"ghcr.io"}"#)), None);
+        let own = of(r#"{"username":"ci","password":"x"}"#);
+        assert_eq!(own, of(r#"{"Password":"x","Username":"ci","serveraddress":"ghcr.io"}"#));
+        assert_ne!(own, of(r#"{"username":"ci","password":"y"}"#));
+        assert!(own.is_some() && of("no JSON").is_some());
     }
 }

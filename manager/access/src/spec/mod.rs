@@ -17,15 +17,18 @@ mod tests;
 use std::cell::RefCell;
 
 use skep_objects::{labels::STACK, quote::bare};
-use skep_proto::swarmkit::{
-    Annotations, ContainerSpec, Driver, NetworkSpec, ServiceSpec, task_spec::Runtime,
+use skep_proto::{
+    role_constraint::as_written,
+    swarmkit::{
+        Annotations, ContainerSpec, Driver, NetworkSpec, Service, ServiceSpec, task_spec::Runtime,
+    },
 };
 use skep_store::{Kind, Object, Tables};
 
-pub(crate) use self::image::repository;
+pub(crate) use self::{image::repository, resources::replicas};
 use crate::{
     Refusal,
-    policy::{Exception, Feature, Policy},
+    policy::{ANY_NAME, Exception, Feature, Policy},
     scope::{name_of, stack_in, stack_of},
 };
 
@@ -40,13 +43,26 @@ pub struct Checker<'c> {
     tables: &'c Tables,
     stack: &'c str,
     policy: Policy,
+    shows_names: bool,
     /// What is not allowed, and the exception for it.
     missing: RefCell<Vec<(String, Exception)>>,
 }
 
 impl<'c> Checker<'c> {
     pub fn new(tables: &'c Tables, stack: &'c str) -> Checker<'c> {
-        Checker { tables, stack, policy: Policy::of(tables, stack), missing: RefCell::default() }
+        Checker {
+            tables,
+            stack,
+            policy: Policy::of(tables, stack),
+            shows_names: false,
+            missing: RefCell::default(),
+        }
+    }
+
+    /// Lets refusals name the objects outside of the stack, for a reader who has written these names or may see them.
+    #[must_use]
+    pub fn with_names(self) -> Checker<'c> {
+        Checker { shows_names: true, ..self }
     }
 
     /// Checks the spec of a service that is new, or has the spec `old`. It refers to other objects by their IDs.
@@ -69,6 +85,22 @@ impl<'c> Checker<'c> {
             }
         }
         self.verdict(Kind::Service, first, Ok(()))
+    }
+
+    /// Checks the services that the stack has now.
+    pub fn stored_services(&self) -> Result<(), Refusal> {
+        let own = self
+            .tables
+            .all::<Service>()
+            .filter(|service| stack_of(&***service) == Some(self.stack));
+        let written: Vec<Service> =
+            own.map(|service| as_written(Service::clone(service))).collect();
+        self.services(
+            written
+                .iter()
+                .filter_map(|service| service.spec.as_ref())
+                .map(|spec| (Some(spec), spec)),
+        )
     }
 
     /// Checks only the number of tasks.
@@ -156,9 +188,14 @@ impl<'c> Checker<'c> {
             return Ok(());
         }
         let (kind, stack) = (T::KIND, bare(self.stack));
-        Err(format!(
-            "a {kind} outside of stack {stack} is not allowed; an administrator can run 'skep stack allow {stack} {kind}=NAME'"
-        ))
+        let why = format!("a {kind} outside of stack {stack} is not allowed");
+        match self.shows_names {
+            true => self.lacks(why, Exception::Shared(kind, name_of(&**object).to_owned())),
+            false => self.lacks(
+                format!("{why} without the exception {kind}={ANY_NAME}"),
+                Exception::Shared(kind, ANY_NAME.to_owned()),
+            ),
+        }
     }
 
     /// Refuses `what` unless the policy has the exception.

@@ -12,7 +12,7 @@ use crate::scope::stack_of;
 
 impl Checker<'_> {
     /// Whether the stack may give this name to an object or a volume.
-    pub(super) fn owns_name(&self, name: &str) -> bool {
+    pub(crate) fn owns_name(&self, name: &str) -> bool {
         name.strip_prefix(self.stack).is_some_and(|rest| rest.starts_with('_'))
             && !self.has_longer_owner(name, &['_'])
     }

@@ -94,11 +94,12 @@ impl Checker<'_> {
             }
             let is_reserved = name.split_once('_').is_some_and(|(stack, _)| self.is_stack(stack));
             let is_own = name.starts_with(&format!("{}_", self.stack.to_ascii_lowercase()));
-            if taken.contains(&name) || is_reserved && !is_own {
-                return Err(format!(
-                    "another stack has the name {} on a shared network; rename the service, its alias or its host name",
+            if (taken.contains(&name) || is_reserved && !is_own) && !self.has(Feature::Aliases) {
+                let why = format!(
+                    "another stack has the name {} on a shared network, so a lookup could reach either; rename the service or its alias",
                     bare(&name)
-                ));
+                );
+                self.lacks(why, Exception::Feature(Feature::Aliases))?;
             }
         }
         Ok(())

@@ -14,7 +14,7 @@ const DEFAULT_NANO_CPUS_MAX: i64 = 4_000_000_000;
 const DEFAULT_MEMORY_BYTES_MAX: i64 = 8 << 30;
 
 /// The tasks that run at a time.
-pub(super) fn replicas(spec: &ServiceSpec) -> u64 {
+pub(crate) fn replicas(spec: &ServiceSpec) -> u64 {
     match spec.mode {
         Some(Mode::Replicated(mode)) => mode.replicas,
         Some(Mode::ReplicatedJob(job)) => job.max_concurrent.max(job.total_completions),

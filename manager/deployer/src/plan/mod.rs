@@ -48,6 +48,8 @@ pub struct Plan {
     /// [`remove_stale`](crate::remove_stale) were made before the plan.
     pub writes: Vec<Write>,
     new_objects: NewObjects,
+    /// What was taken out of the specs; by the index in `changes.services`.
+    pub credentials: Vec<RegistryCredentials>,
 }
 
 /// Placeholders for the IDs of the objects that a deployment creates.
@@ -180,7 +182,7 @@ pub fn plan_for(
         prune,
         progress_deadline,
         left,
-        credentials,
+        credentials: credentials.clone(),
         author: author.name,
         is_restricted: author.is_restricted,
         ..Deployment::default()
@@ -205,7 +207,7 @@ pub fn plan_for(
     let earlier = history.records[1..].iter().find(|record| record.is_active());
     changes.waits_for = earlier.map_or(0, |record| record.deployment.number);
     plan_removals(tables, &mut history, &versions, &mut changes);
-    Ok(Plan { changes, writes, new_objects })
+    Ok(Plan { changes, writes, new_objects, credentials })
 }
 
 /// The content of a file, whose services refer to the present versions of its secrets and configs.

@@ -75,6 +75,9 @@ pub fn queue(
         }
         Some(last) if !last.is_active() => {
             let Deployment { number, created_at, has_worked, has_copy, .. } = last.deployment;
+            if !options.changes_services {
+                new.deployment.author.clone_from(&last.deployment.author);
+            }
 
             new.deployment =
                 Deployment { number, created_at, has_worked, has_copy, ..new.deployment };

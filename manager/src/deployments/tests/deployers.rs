@@ -1,9 +1,11 @@
 //! Deployments of users who are no administrators.
 
 use skep_client::identity::Identity;
+use skep_deployer::references::container;
 use skep_proto::{
     prost_types::Timestamp,
-    skep::{Grant, Role, StackPolicy, User, UserCredential},
+    skep::{DeploymentRequest, Grant, Role, StackPolicy, User, UserCredential},
+    swarmkit::container_spec::PullOptions,
 };
 
 use super::world::*;
@@ -59,4 +61,32 @@ async fn an_exception_that_is_removed_after_the_plan_fails_the_deployment() {
     let error = world.outcome(plan.deployment.unwrap()).await.error;
     assert!(error.contains("publishing port 80 is not allowed"), "{error}");
     assert!(world.specs().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_private_image_of_another_stack_needs_the_same_login() {
+    let pulled = |name, auth: &str| {
+        let options = PullOptions { registry_auth: auth.into() };
+        service(name, "registry.invalid/app:1")
+            .with_task(|task| container(task).unwrap().pull_options = Some(options))
+    };
+    let world = World::new().await;
+    world
+        .succeed(&DeploymentRequest { stack: "other".into(), ..shop([pulled("other_app", "one")]) })
+        .await;
+    let ci = deployer(&world).await;
+    let refusal =
+        world.deployer.submit(ci.clone(), shop([pulled("shop_app", "two")])).await.unwrap_err();
+    assert!(refusal.message().ends_with("allow shop image=registry.invalid/app'"), "{refusal}");
+    let plan = world.deployer.submit(ci, shop([pulled("shop_app", "one")])).await.unwrap();
+    assert_eq!(world.outcome(plan.deployment.unwrap()).await.error, "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deployment_that_changes_nothing_keeps_its_author() {
+    let world = World::new().await;
+    let request = shop([service("shop_web", "app:1")]);
+    let plan = world.deployer.submit(deployer(&world).await, request.clone()).await.unwrap();
+    world.outcome(plan.deployment.unwrap()).await;
+    assert_eq!(world.succeed(&request).await.author, "ci");
 }

@@ -73,6 +73,18 @@ async fn wrong_requests_are_refused_and_leave_nothing_behind() {
 }
 
 /// What the node says that it is.
+/// A daemon already answers while it reads its state folder.
+async fn reaches_state(manager: &Skepd, wanted: &str) {
+    let reached =
+        manager.wait_for("its state", PROCESS_LIMIT, async |manager| {
+            match local_state(manager).await {
+                state if state == wanted => Ok(()),
+                other => Err(other),
+            }
+        });
+    reached.await.unwrap();
+}
+
 async fn local_state(manager: &Skepd) -> String {
     let (status, info) = ask(manager, "GET", "/info", "").await;
     assert_eq!(status, 200, "{info}");
@@ -83,15 +95,7 @@ async fn local_state(manager: &Skepd) -> String {
 #[tokio::test]
 async fn a_node_answers_in_every_state() {
     let mut manager = start("manager-1").await;
-    // It answers while it reads its state folder.
-    let inactive =
-        manager.wait_for("its state", PROCESS_LIMIT, async |manager| {
-            match local_state(manager).await {
-                state if state == "inactive" => Ok(()),
-                other => Err(other),
-            }
-        });
-    inactive.await.unwrap();
+    reaches_state(&manager, "inactive").await;
     let (status, text) = ask(&manager, "GET", "/nodes", "").await;
     assert_eq!(status, 503);
     assert!(
@@ -106,7 +110,7 @@ async fn a_node_answers_in_every_state() {
 
     manager.kill();
     manager.restart().await.unwrap();
-    assert_eq!(local_state(&manager).await, "locked");
+    reaches_state(&manager, "locked").await;
     let (status, text) = ask(&manager, "GET", "/nodes", "").await;
     assert_eq!((status, text.starts_with("Swarm is encrypted")), (503, true), "{text}");
     let unlock = |key: &str| json!({ "UnlockKey": key }).to_string();

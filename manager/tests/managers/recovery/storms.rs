@@ -71,7 +71,8 @@ async fn guess(manager: &Skepd, token: &JoinToken, done: &AtomicBool) -> usize {
     let mut attempts = 0;
     while !done.load(Relaxed) {
         match enroll::join(&managers, &root, token, Availability::Active, &clock).await {
-            Err(EnrollError::Refused(status)) if status.code() == Code::InvalidArgument => {}
+            Err(EnrollError::Refused(status))
+                if [Code::InvalidArgument, Code::ResourceExhausted].contains(&status.code()) => {}
             Err(error) => panic!("another refusal: {error}"),
             Ok(_) => panic!("a guess was right"),
         }

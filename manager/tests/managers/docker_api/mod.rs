@@ -72,7 +72,6 @@ async fn wrong_requests_are_refused_and_leave_nothing_behind() {
     assert_eq!((status, text.ends_with("update out of sequence")), (500, true), "{text}");
 }
 
-/// What the node says that it is.
 /// A daemon already answers while it reads its state folder.
 async fn reaches_state(manager: &Skepd, wanted: &str) {
     let reached =
@@ -85,6 +84,7 @@ async fn reaches_state(manager: &Skepd, wanted: &str) {
     reached.await.unwrap();
 }
 
+/// What the node says that it is.
 async fn local_state(manager: &Skepd) -> String {
     let (status, info) = ask(manager, "GET", "/info", "").await;
     assert_eq!(status, 200, "{info}");

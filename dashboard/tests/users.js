@@ -59,7 +59,6 @@ for (const stack of ['shop', 'bank'])
 const [SKEP_HOST, SKEP_CA] = [await root('status --format {{.AdvertiseAddr}}'), await root('whoami --format {{.CA}}')];
 
 // The proxy sends its own Host, as nginx does by default. Under the name localhost it is another site.
-let upstream;
 const proxy = createServer((asked, answer) => {
   if (asked.headers.host.startsWith('localhost'))
     return answer.setHeader('content-type', 'text/html').end(`<a href="${url}/services">Swarm</a>`);
@@ -72,7 +71,7 @@ const proxy = createServer((asked, answer) => {
 }).listen(0, '127.0.0.1');
 await once(proxy, 'listening');
 const url = `http://127.0.0.1:${proxy.address().port}`;
-upstream = (
+const upstream = (
   await start(['skep', 'dashboard', '--users-only', '--listen=127.0.0.1:0', `--url=${url}`], /listening on ([\d.:]+)/)
 ).found;
 

@@ -25,8 +25,8 @@ use tokio::{
 };
 use tonic::{Request, Status};
 
-/// Timeout for an engine to complete a request: it retries after up to 8 s.
-pub const ENGINE_LIMIT: Duration = Duration::from_secs(60);
+/// Timeout for engines to reach a state. That may take several containers in a row, and 20 s for each on a busy machine.
+pub const ENGINE_LIMIT: Duration = Duration::from_secs(150);
 /// Timeout of a call.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
 /// Timeout of a connection or an answer.

@@ -139,9 +139,16 @@ async fn with_continue_a_failed_update_replaces_all_tasks(
     let mut recording = Recording::begin(scene, service).await;
     scene.update(service, broken).await;
     recording.until(UpdateState::Completed).await;
-    let tasks = scene.tasks(service).await.unwrap();
-    assert_eq!(running(&tasks).count(), 0, "all were moved to a spec that cannot run");
-    assert!(containers(scene, service).is_empty());
+    assert_eq!(recording.places(), REPLICAS, "all were moved to a spec that cannot run");
+    // A busy engine reports the exit only after the update has ended.
+    recording
+        .until_it("all new tasks to fail", |recording| {
+            let failed = recording.newcomers().filter(|task| state(task) == TaskState::Failed);
+            (failed.count() == REPLICAS).then_some(())
+        })
+        .await;
+    assert_eq!(running(&scene.tasks(service).await.unwrap()).count(), 0);
+    scene.wait_containers(service, &vec![0; scene.engines().len()]).await;
 }
 
 fn message(service: &Service) -> &str {

@@ -16,6 +16,7 @@ pub mod executor;
 pub mod fleet;
 mod identity;
 pub mod lifecycle;
+pub mod link;
 mod logs;
 pub mod remembered;
 pub mod remotes;

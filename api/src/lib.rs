@@ -43,7 +43,7 @@ pub use raft_service::{RaftPort, RaftServices};
 pub use raft_transport::{
     GrpcTransport, ManagerKind, StockPayloads, has_feature, knows_learners, manager_kind,
 };
-pub use security::RaftDial;
+pub use security::{BULK_ALPN, RaftDial};
 pub use subject::certificate_subject;
 
 /// Maximum message size of ordinary methods; the same as SwarmKit's and tonic's.

@@ -46,6 +46,7 @@ const TABLE: &[(&str, Exposure, Exposure)] = &[
     ("skep.v1.Authentication", Absent, Here),
     ("skep.v1.Authentication/SignIn", Here, Leader),
     ("skep.v1.Authentication/SignOut", Here, Leader),
+    ("skep.v1.Containers", Absent, Here),
     ("skep.v1.Daemon", Absent, Here),
     ("skep.v1.Deployments", Here, Leader),
     // Any manager validates a stack, also while a stock or older one leads.
@@ -60,6 +61,8 @@ const TABLE: &[(&str, Exposure, Exposure)] = &[
     ("skep.v1.RaftStream", Here, Absent),
     ("skep.v1.Moves", Here, Leader),
     ("skep.v1.Networks", Here, Leader),
+    ("skep.v1.NodeLinks", Here, Absent),
+    ("skep.v1.Stats", Absent, Here),
     ("skep.v1.Workloads", Here, Leader),
     ("skep.v1.Pairing", Leader, Leader),
     ("skep.v1.Backups", Absent, Here),

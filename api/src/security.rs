@@ -16,6 +16,9 @@ pub(crate) const MANAGER_ALPN: &[u8] = b"skep-manager";
 /// The same for the connections of the raft transport, which offer both.
 pub(crate) const RAFT_ALPN: &[u8] = b"skep-raft";
 
+/// Marks a worker's connection for the data of one call to a container. It gets large flow control windows.
+pub const BULK_ALPN: &[u8] = b"skep-bulk";
+
 impl ServerTls for SecurityConfig {
     fn server_config(&self) -> Option<Arc<rustls::ServerConfig>> {
         Some(SecurityConfig::server_config(self))

@@ -4,6 +4,7 @@
 //! killed, stopped or cut off, and checks that no acknowledged write is lost. `scale` measures how fast services start
 //! on simulated workers, and the CPU per task, and checks that no healthy worker is lost and no task starts twice.
 //! `docker-api` measures what Docker's clients ask, and `stacks` the commands for a large stack.
+//! `exec` compares commands in containers with a local `docker exec`, and `samples` measures what usage reports cost.
 //! `kv` compares the example key/value store with etcd. The clusters
 //! that it starts are stopped when it ends, even after an error.
 
@@ -11,10 +12,12 @@
 
 mod clusters;
 mod docker_api;
+mod exec;
 mod failover;
 mod kv;
 mod manager;
 mod process;
+mod samples;
 mod scale;
 mod stacks;
 mod statistics;
@@ -50,6 +53,10 @@ enum Command {
     DockerApi(docker_api::DockerApi),
     /// Measure the commands for a large stack
     Stacks(stacks::Stacks),
+    /// Compare exec through a follower with a local docker exec, on real engines; needs root
+    Exec(exec::Exec),
+    /// Measure the CPU that the usage reports of simulated nodes cost each manager
+    Samples(samples::Samples),
     /// Compare the example key/value store with etcd: requests per second, latency and CPU
     Kv(kv::Kv),
     /// Run the simulated workers of `scale`
@@ -67,6 +74,8 @@ async fn main() -> ExitCode {
             Command::Scale(scale) => scale.run().await,
             Command::DockerApi(docker_api) => docker_api.run().await,
             Command::Stacks(stacks) => stacks.run().await,
+            Command::Exec(exec) => tokio::task::spawn_blocking(|| exec.run()).await?,
+            Command::Samples(samples) => samples.run().await,
             Command::Kv(kv) => kv.run().await,
             Command::Workers(workers) => workers.run().await,
         }

@@ -28,6 +28,14 @@ impl Summary {
     }
 }
 
+/// The median, and the range in parentheses.
+impl std::fmt::Display for Summary {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (Summary { median, min, max }, digits) = (self, f.precision().unwrap_or(0));
+        write!(f, "{median:.digits$} ({min:.digits$} to {max:.digits$})")
+    }
+}
+
 /// The quantile of `sorted` values, by the nearest-rank method.
 pub fn quantile(sorted: &[f64], share: f64) -> Option<f64> {
     let rank = (share * sorted.len() as f64).ceil() as usize;

@@ -33,7 +33,7 @@ pub fn block_on(command: impl Future<Output = Result<(), Failure>>) -> u8 {
     let code = match runtime.block_on(command) {
         Ok(()) => 0,
         Err(failure) if failure.is_broken_pipe() => 0,
-        Err(failure @ Failure::Changes) => failure.exit_code(),
+        Err(failure @ (Failure::Changes | Failure::Exited(_))) => failure.exit_code(),
         Err(failure) => {
             eprintln!("Error: {failure}");
             failure.exit_code()

@@ -6,10 +6,10 @@ use clap::{CommandFactory as _, Parser, Subcommand, builder::StyledStr};
 use skep_proto::skep::GetStatusRequest;
 
 use crate::{
-    audit, backup, completion, config, connect::Connection, dashboard, docker_context, doctor,
-    errors::Failure, events, info, network, node, output::Output, raft, remote, secret, service,
-    session::Session, stack, status, support_bundle, swarm, takeover, target::Choice, task, user,
-    version,
+    audit, backup, completion, config, connect::Connection, container, dashboard, docker_context,
+    doctor, errors::Failure, events, info, network, node, output::Output, raft, remote, secret,
+    service, session::Session, stack, stats, status, support_bundle, swarm, takeover,
+    target::Choice, task, user, version,
 };
 
 /// Manage a swarm through the control socket of a node, or from another machine
@@ -122,6 +122,10 @@ enum Command {
     Login(remote::login::Login),
     Logout(remote::commands::Logout),
     Whoami(remote::commands::Whoami),
+    Exec(container::Exec),
+    Cp(container::Copy),
+    PortForward(container::PortForward),
+    Stats(stats::Stats),
     Audit(audit::Audit),
     Dashboard(dashboard::Dashboard),
     Events(events::Events),
@@ -179,7 +183,9 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
             if command.is_about_state() {
                 target.socket()?;
             }
-            run_connected(command, target.open(timeout).await?).await
+            let is_exec = matches!(command, Command::Exec(_));
+            let outcome = async { run_connected(command, target.open(timeout).await?).await }.await;
+            outcome.map_err(|failure| if is_exec { failure.of_exec() } else { failure })
         }
     }
 }
@@ -227,6 +233,10 @@ async fn execute(command: Command, session: Session) -> Result<(), Failure> {
         Command::Events(events) => events.run(session).await,
         Command::User(command) => user::run(command, session).await,
         Command::Whoami(whoami) => whoami.run(session).await,
+        Command::Exec(exec) => exec.run(session).await,
+        Command::Cp(copy) => copy.run(session).await,
+        Command::PortForward(forward) => forward.run(session).await,
+        Command::Stats(stats) => stats.run(session).await,
         Command::Audit(audit) => audit.run(session).await,
         // These need no connection, or open it themselves.
         Command::Status(_)

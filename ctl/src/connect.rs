@@ -3,7 +3,10 @@
 use std::{io, path::Path, time::Duration};
 
 use hyper_util::rt::TokioIo;
-use skep_client::channel::{Channel, OnBehalfOf};
+use skep_client::{
+    backend::Backend,
+    channel::{Channel, OnBehalfOf},
+};
 use skep_proto::{
     skep::{
         GetStatusRequest, GetStatusResponse, audit_client::AuditClient,
@@ -12,7 +15,7 @@ use skep_proto::{
         diagnosis_client::DiagnosisClient, moves_client::MovesClient,
         networks_client::NetworksClient, raft_admin_client::RaftAdminClient,
         restore_client::RestoreClient, scheduling_client::SchedulingClient,
-        users_client::UsersClient, workloads_client::WorkloadsClient,
+        stats_client::StatsClient, users_client::UsersClient, workloads_client::WorkloadsClient,
     },
     swarmkit::{control_client::ControlClient, watch_client::WatchClient},
 };
@@ -166,6 +169,16 @@ impl Connection {
     /// Signing in.
     pub fn authentication(&self) -> AuthenticationClient<Channel> {
         AuthenticationClient::new(self.channel.clone())
+    }
+
+    /// The same connection, for calls to containers.
+    pub fn backend(&self) -> Backend {
+        Backend::new(self.channel.clone())
+    }
+
+    /// What tasks use.
+    pub fn stats(&self) -> StatsClient<Channel> {
+        StatsClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
     /// The audit log.

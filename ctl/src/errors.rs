@@ -21,6 +21,9 @@ pub const EXIT_PROBLEMS: u8 = 4;
 /// Exit code of a dry run that found changes.
 pub const EXIT_CHANGES: u8 = 10;
 
+/// Exit code of `skep exec` when it cannot tell that of the command; `docker run` uses the same.
+const EXIT_EXEC_FAILED: u8 = 125;
+
 /// The error of a command.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
@@ -78,6 +81,12 @@ pub enum Failure {
     /// No failure, but what a dry run answers with its exit code.
     #[error("there are changes")]
     Changes,
+    /// No failure of `skep exec`, but the exit code of its command.
+    #[error("the command exited with code {0}")]
+    Exited(u8),
+    /// `skep exec` has failed itself.
+    #[error(transparent)]
+    Exec(Box<Failure>),
     /// A part of the logs did not come.
     #[error("the logs of {name} are incomplete: {}", one_line(why))]
     IncompleteLogs { name: String, why: String },
@@ -138,6 +147,15 @@ impl Failure {
         }
     }
 
+    /// The same failure, with an exit code that scripts can tell from that of a command in a container.
+    pub fn of_exec(self) -> Failure {
+        match self {
+            Failure::Exited(_) | Failure::Usage(_) => self,
+            failure if failure.is_broken_pipe() => failure,
+            failure => Failure::Exec(Box::new(failure)),
+        }
+    }
+
     /// The code of the process that ends with this failure.
     pub fn exit_code(&self) -> u8 {
         match self {
@@ -148,6 +166,8 @@ impl Failure {
             | Failure::Paused(_) => EXIT_NOT_CONVERGED,
             Failure::Problems { .. } => EXIT_PROBLEMS,
             Failure::Changes => EXIT_CHANGES,
+            Failure::Exited(code) => *code,
+            Failure::Exec(_) => EXIT_EXEC_FAILED,
             Failure::Several(all) => {
                 let first = all.first().map_or(EXIT_ERROR, Failure::exit_code);
                 if all.iter().all(|f| f.exit_code() == first) { first } else { EXIT_ERROR }

@@ -49,6 +49,7 @@ impl NameArg {
     /// Objects of the kind that the group of commands manages.
     pub const OF_GROUP: NameArg = NameArg { kind: None, keys: &[], end: "" };
     pub const NODE: NameArg = NameArg { kind: Some(Kind::Node), ..NameArg::OF_GROUP };
+    pub const SERVICE: NameArg = NameArg { kind: Some(Kind::Service), ..NameArg::OF_GROUP };
     pub const SERVICE_OR_TASK: NameArg =
         NameArg { kind: Some(Kind::ServiceOrTask), ..NameArg::OF_GROUP };
     /// `SERVICE=REPLICAS`.

@@ -21,6 +21,7 @@ pub const INDEX: Asset = Asset { name: "index.html", content: include_bytes!("..
 
 const ALL: &[Asset] = assets! {
     "actions.js"
+    "axes.js"
     "command.js"
     "dialog.js"
     "difference.js"
@@ -52,6 +53,7 @@ const ALL: &[Asset] = assets! {
     "pages/task.js"
     "pages/tasks.js"
     "pages/topology.js"
+    "pages/usage.js"
     "palette.js"
     "parts.css"
     "parts.js"

@@ -36,6 +36,7 @@ const fn changes(words: [&'static str; 2], options: &'static [&'static str]) -> 
 
 const ALLOWED: &[Allowed] = &[
     reads(["audit", "--format=json"], &["--limit", "--refused"]),
+    reads(["stats", "--history"], &["--format", "--node"]),
     reads(["service", "explain"], &["--format"]),
     reads(["service", "inspect"], &["--format"]),
     reads(["service", "history"], &["--format"]),

@@ -164,6 +164,8 @@ async function keyboard(page) {
 async function timeRange(page) {
   await visit(page, '/');
   const plot = page.locator('.plot svg').first();
+  await page.locator('.plot .value-axis').first().getByText('0', { exact: true }).waitFor();
+  assert.equal(await page.locator('.plot .time-axis').first().locator('span').count(), 3);
   await plot.dragTo(plot, { sourcePosition: { x: 10, y: 20 }, targetPosition: { x: 200, y: 20 } });
   await page.waitForURL(/range=\d{4}-.+Z%2F\d{4}-.+Z$/);
   const shown = page.getByRole('navigation', { name: 'Time range' }).locator('[aria-current]');

@@ -3,6 +3,7 @@
 
 /** @import {Sample} from './types.js' */
 
+import { axisTop, timeAxis, valueAxis } from './axes.js';
 import { h } from './dom.js';
 import { redraw } from './frame.js';
 import { chooseRange, contains, range } from './range.js';
@@ -11,7 +12,13 @@ import { MINUTE, clock, number } from './words.js';
 
 /**
  * Of what `isCount` counts, the whole time range has a sum; of other numbers the last one counts.
- * @typedef {{name: string, level: string, isCount?: boolean, value: (sample: Sample) => number}} Series
+ * @template S
+ * @typedef {{name: string, level: string, isCount?: boolean, value: (sample: S) => number}} Series
+ */
+
+/**
+ * How values are written, and the lowest top of their axis.
+ * @typedef {{written: (value: number) => string, least: number, isBytes?: boolean}} Unit
  */
 
 const WIDTH = 600;
@@ -29,21 +36,29 @@ let pointedAt = 0;
 let pressedAt = 0;
 
 /**
- * Areas on top of each other, in the order of `series`.
+ * A plot of what the dashboard has counted in the swarm.
  * @param {string} name
- * @param {Series[]} series
- * @param {(value: number) => string} [written]
+ * @param {Series<Sample>[]} series
  */
-export function plot(name, series, written = number) {
+export const plot = (name, series) =>
+  plotOf([...swarm.tables.sample.values()], name, series, { written: number, least: 2 });
+
+/**
+ * Areas on top of each other, in the order of `series`.
+ * @template {{at: number}} S
+ * @param {S[]} known
+ * @param {string} name
+ * @param {Series<S>[]} series
+ * @param {Unit} unit
+ */
+export function plotOf(known, name, series, { written, least, isBytes = false }) {
   const within = range();
   const { end } = within;
-  const samples = [...swarm.tables.sample.values()]
-    .filter((sample) => contains(within, sample.at))
-    .sort((a, b) => a.at - b.at);
+  const samples = known.filter((sample) => contains(within, sample.at)).sort((a, b) => a.at - b.at);
   // A dashboard that has just started shows what there is at its full width.
   const start = within.isFixed ? within.start : Math.max(within.start, Math.min(samples[0]?.at ?? end, end - SHORTEST));
-  const sum = (/** @type {Sample} */ sample) => series.reduce((all, one) => all + one.value(sample), 0);
-  const top = Math.max(1, ...samples.map(sum)) * 1.1;
+  const sum = (/** @type {S} */ sample) => series.reduce((all, one) => all + one.value(sample), 0);
+  const top = axisTop(Math.max(...samples.map(sum)), least, isBytes);
   const x = (/** @type {number} */ at) => Math.round((WIDTH * 10 * (at - start)) / (end - start)) / 10;
   const y = (/** @type {number} */ value) => Math.round((HEIGHT * 10 * (top - value)) / top) / 10;
   const shown = (pointedAt && samples.findLast((sample) => sample.at <= pointedAt)) || samples.at(-1);
@@ -71,7 +86,7 @@ export function plot(name, series, written = number) {
     redraw();
   };
   const areas = series.map((one, index) => {
-    const below = (/** @type {Sample} */ sample) =>
+    const below = (/** @type {S} */ sample) =>
       series.slice(0, index).reduce((all, other) => all + other.value(sample), 0);
     const d = runs(samples)
       .map((run) => {
@@ -82,7 +97,7 @@ export function plot(name, series, written = number) {
       .join('');
     return h(`path.${one.level}`, { key: one.name, d });
   });
-  const textOf = (/** @type {Series} */ one) => {
+  const textOf = (/** @type {Series<S>} */ one) => {
     if (!shown) return '–';
     return written(
       one.isCount && !pointedAt ? samples.reduce((all, sample) => all + one.value(sample), 0) : one.value(shown),
@@ -111,6 +126,7 @@ export function plot(name, series, written = number) {
       ),
       h('span.at', null, pointedAt && shown ? clock(shown.at) : ''),
     ),
+    valueAxis(top, written),
     h(
       'svg',
       {
@@ -121,16 +137,21 @@ export function plot(name, series, written = number) {
         on: { pointermove: point, pointerdown: press, pointerup: release, pointerleave: leave },
       },
       areas,
-      h('path.base', { d: `M0 ${HEIGHT}H${WIDTH}` }),
+      h('path.base', { d: [0, HEIGHT / 2, HEIGHT].map((line) => `M0 ${line}H${WIDTH}`).join('') }),
       pressedAt ? h('path.dragged', { d: `M${x(pressedAt)} 0V${HEIGHT}H${x(pointedAt)}V0Z` }) : null,
       pointedAt && shown ? h('path.pointer', { d: `M${x(shown.at)} 0V${HEIGHT}` }) : null,
     ),
+    timeAxis(start, end),
   );
 }
 
-/** Samples without a gap between them. @param {Sample[]} samples */
+/**
+ * Samples without a gap between them.
+ * @template {{at: number}} S
+ * @param {S[]} samples
+ */
 function runs(samples) {
-  /** @type {Sample[][]} */
+  /** @type {S[][]} */
   const found = [];
   let last = -Infinity;
   for (const sample of samples) {

@@ -18,7 +18,7 @@ use skep_docker::{
     server::{Server, serve, serve_per_connection, tls, tls::TlsListener},
 };
 use skep_objects::api_role::discovery_socket;
-use skep_proto::swarmkit::control_server::Control;
+use skep_proto::{skep::ContainerAccess, swarmkit::control_server::Control};
 use tokio::{
     net::{TcpListener, TcpStream, UnixListener},
     task::JoinSet,
@@ -57,6 +57,7 @@ pub struct Listeners {
     engine: Option<PathBuf>,
     is_engine_worker: bool,
     is_engine_auto: bool,
+    container_access: ContainerAccess,
     engine_access: Option<EngineAccess>,
 }
 
@@ -67,6 +68,7 @@ impl Listeners {
             socket: self.engine.clone()?,
             follows: self.is_engine_worker,
             is_auto: self.is_engine_auto,
+            access: self.container_access,
             api_socket: self.sockets.first().map(|(_, file)| file.path().to_owned()),
         })
     }
@@ -143,7 +145,11 @@ async fn bind_addresses(
     control: &Path,
     bind_socket: impl Fn(&Path) -> anyhow::Result<(UnixListener, SocketFile)>,
 ) -> anyhow::Result<Listeners> {
-    let mut listeners = Listeners { is_engine_worker: options.engine_worker, ..Default::default() };
+    let mut listeners = Listeners {
+        is_engine_worker: options.engine_worker,
+        container_access: options.container_access,
+        ..Default::default()
+    };
     if options.docker_api.is_empty() {
         match bind_socket(&default_socket(control)) {
             Ok(socket) => listeners.sockets.push(socket),

@@ -196,6 +196,20 @@ fn register_manager(
     raft(registry, status);
     objects(registry, tables);
     crate::workloads::register_metrics(registry, tables);
+    crate::usage::register_metrics(registry, tables, &services.reports.samples());
+    let (nodes, calls) = services.links.counts();
+    gauge(
+        registry,
+        "skep_linked_nodes",
+        "Nodes whose skepd has a link to this manager",
+        nodes as u64,
+    );
+    gauge(
+        registry,
+        "skep_container_calls",
+        "Open calls to containers through this manager",
+        calls as u64,
+    );
     if let Some(Ok(end)) = skep_objects::cluster::get(tables).map(|cluster| root_end(cluster)) {
         let seconds = end.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         gauge(

@@ -146,6 +146,9 @@ pub struct DockerOptions {
         value_parser = BoolishValueParser::new()
     )]
     pub engine_worker: bool,
+    /// What managers may do with the containers of tasks on that engine: all (also exec, cp and port-forward), usage or none.
+    #[arg(long, env = "SKEP_CONTAINER_ACCESS", value_name = "all|usage|none", default_value = "all", value_parser = container_access)]
+    pub container_access: skep_proto::skep::ContainerAccess,
     /// Group whose members may use the sockets of --docker-api, by name or number [default: the group and mode of the
     /// engine's socket].
     #[arg(long, env = "SKEP_DOCKER_API_GROUP", value_name = "GROUP")]
@@ -288,6 +291,12 @@ impl Availability {
             Availability::Drain => Wire::Drain,
         }
     }
+}
+
+fn container_access(text: &str) -> Result<skep_proto::skep::ContainerAccess, String> {
+    let name = format!("CONTAINER_ACCESS_{}", text.trim().to_ascii_uppercase());
+    skep_proto::skep::ContainerAccess::from_str_name(&name)
+        .ok_or_else(|| "write all, usage or none".to_owned())
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@
 pub mod access;
 pub mod canary;
 pub mod codec;
+pub mod containers;
 pub mod dead_managers;
 mod deprecated;
 pub mod expiring_body;
@@ -27,6 +28,7 @@ pub mod role_constraint;
 pub mod roles;
 pub mod sticky;
 pub mod summary;
+pub mod usage;
 
 pub use deprecated::*;
 

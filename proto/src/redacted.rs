@@ -50,6 +50,7 @@ redacted! {
     skep::CreateCertificateResponse { certificate, credential; key }
     skep::SignInRequest { provider, redirect_uri; id_token, code, code_verifier }
     skep::SignInResponse { name; token }
+    skep::ExecOptions { user, working_dir, tty, privileged; command, env }
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr};
 
 use crate::skep::{Grant, Role};
 
-/// What a call needs. A role that has one also has those before it.
+/// What a call needs. A role that has one also has those before it, except for `Exec`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Permission {
     /// List services, tasks, networks and nodes, without environment and arguments.
@@ -13,6 +13,8 @@ pub enum Permission {
     View,
     /// Read the logs of tasks.
     Logs,
+    /// Run commands in containers, copy their files, and connect to their ports. Operators and deployers lack it.
+    Exec,
     /// Scale, restart, promote, run and roll back.
     Operate,
     /// Create, change and remove the objects of a stack, and read their specs whole.
@@ -23,10 +25,11 @@ pub enum Permission {
 
 impl Permission {
     /// All of them, the weakest first.
-    pub const ALL: [Permission; 6] = [
+    pub const ALL: [Permission; 7] = [
         Permission::Discover,
         Permission::View,
         Permission::Logs,
+        Permission::Exec,
         Permission::Operate,
         Permission::Deploy,
         Permission::Administer,
@@ -38,6 +41,7 @@ impl Permission {
             Permission::Discover => Role::Discovery,
             Permission::View => Role::Viewer,
             Permission::Logs => Role::LogReader,
+            Permission::Exec => Role::Debugger,
             Permission::Operate => Role::Operator,
             Permission::Deploy => Role::Deployer,
             Permission::Administer => Role::Admin,
@@ -51,6 +55,7 @@ impl fmt::Display for Permission {
             Permission::Discover => "discover",
             Permission::View => "view",
             Permission::Logs => "logs",
+            Permission::Exec => "exec",
             Permission::Operate => "operate",
             Permission::Deploy => "deploy",
             Permission::Administer => "administer",
@@ -72,6 +77,7 @@ impl fmt::Display for Role {
             Role::Discovery => "discovery",
             Role::Viewer => "viewer",
             Role::LogReader => "log-reader",
+            Role::Debugger => "debugger",
             Role::Operator => "operator",
             Role::Deployer => "deployer",
             Role::Admin => "admin",
@@ -100,7 +106,10 @@ impl Grant {
 
     /// Whether its role has the permission.
     pub fn has(&self, permission: Permission) -> bool {
-        self.role().permission().is_some_and(|own| own >= permission)
+        self.role().permission().is_some_and(|own| match permission {
+            Permission::Exec => matches!(own, Permission::Exec | Permission::Administer),
+            _ => own >= permission,
+        })
     }
 
     /// Whether it gives the permission on the objects of a stack, or on those of none.

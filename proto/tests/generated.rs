@@ -31,6 +31,7 @@ const SOURCES: &[&str] = &[
     "raftpb/raftpb.proto",
     "skep/v1/audit.proto",
     "skep/v1/backup.proto",
+    "skep/v1/containers.proto",
     "skep/v1/daemon.proto",
     "skep/v1/deployments.proto",
     "skep/v1/diagnosis.proto",
@@ -42,6 +43,7 @@ const SOURCES: &[&str] = &[
     "skep/v1/sessions.proto",
     "skep/v1/settings.proto",
     "skep/v1/summaries.proto",
+    "skep/v1/usage.proto",
     "skep/v1/users.proto",
     "skep/v1/workloads.proto",
 ];
@@ -82,6 +84,7 @@ const SECRETS: &[&str] = &[
     ".skep.v1.CreateCertificateResponse",
     ".skep.v1.SignInRequest",
     ".skep.v1.SignInResponse",
+    ".skep.v1.ExecOptions",
 ];
 
 /// Fields whose message many objects have in common: they hold it shared, see `shared.rs`.

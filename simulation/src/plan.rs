@@ -6,6 +6,9 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use crate::{faults::FaultKind, operator::Operation};
 
+/// The seeds that are a multiple of this test the autoscaler.
+const AUTOSCALED_EVERY: u64 = 50;
+
 /// The size of a swarm, and the operations and faults of one history. Each seed has a random subset of them: with all of
 /// them in each history, rare combinations would hide behind frequent ones.
 #[derive(Debug)]
@@ -29,14 +32,17 @@ pub struct Plan {
     pub(crate) latency: Duration,
     /// Raft entries between two snapshots.
     pub(crate) snapshot_interval: u64,
+    /// Whether workers report a noisy load, by which a service is autoscaled.
+    pub(crate) is_autoscaled: bool,
 }
 
 impl Plan {
     /// The plan of a seed.
     pub fn new(seed: u64) -> Plan {
         let rng = &mut StdRng::seed_from_u64(seed);
-        Plan {
+        let plan = Plan {
             seed,
+            is_autoscaled: false,
             managers: pick(rng, &[1, 3, 3, 3, 3, 4, 5]),
             spare_daemons: pick(rng, &[0, 0, 1]),
             workers: pick(rng, &[1, 2, 2, 3, 3, 4, 5]),
@@ -47,6 +53,27 @@ impl Plan {
             fault_interval: Duration::from_secs(pick(rng, &[3, 8, 20])),
             latency: Duration::from_millis(pick(rng, &[0, 0, 3, 25])),
             snapshot_interval: pick(rng, &[20, 100, 10_000]),
+        };
+        if seed.is_multiple_of(AUTOSCALED_EVERY) { plan.autoscaled() } else { plan }
+    }
+
+    /// The autoscaler's windows are minutes long. So its histories are longer, and have little else than changes of leader.
+    fn autoscaled(self) -> Plan {
+        Plan {
+            is_autoscaled: true,
+            managers: 3,
+            spare_daemons: 0,
+            duration: Duration::from_secs(15 * 60),
+            operations: vec![Operation::TransferLeadership],
+            operation_interval: Duration::from_secs(240),
+            faults: vec![
+                FaultKind::Kill,
+                FaultKind::Terminate,
+                FaultKind::Partition,
+                FaultKind::Stall,
+            ],
+            fault_interval: Duration::from_secs(150),
+            ..self
         }
     }
 

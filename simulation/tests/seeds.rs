@@ -18,6 +18,12 @@ fn random_histories_keep_all_invariants() {
 }
 
 #[test]
+fn a_noisy_load_scales_a_service_up_and_down_without_flapping() {
+    let text = run(&["--seed", "50"]);
+    assert!(text.contains("up from 1 to") && text.contains(" to 2\n"), "{text}");
+}
+
+#[test]
 fn a_seed_has_one_timeline_whatever_is_logged() {
     let changes = |args: &[&str]| -> Vec<String> {
         let text = run(args);

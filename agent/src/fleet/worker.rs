@@ -7,11 +7,19 @@ use skep_ca::{
     KeyFile, PeerName, SecurityConfig, connect,
     renewal::{self, Renewals},
 };
+use skep_proto::{
+    skep::{NodeReport, ResourceUsage, TaskUsage},
+    swarmkit::TaskState,
+};
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 use super::identity::{InMemory, Known};
-use crate::{Agent, AgentConfig, AgentState, LocalFirst, Remotes, simulated::SimulatedNode};
+use crate::{
+    Agent, AgentConfig, AgentState, LocalFirst, Remotes,
+    link::{self, LinkConfig},
+    simulated::{SimulatedNode, TaskInfo},
+};
 
 /// A simulated worker.
 pub struct Worker {
@@ -82,6 +90,34 @@ impl Worker {
         let mut running = self.running.lock();
         if running.is_none() {
             *running = Some(tokio::spawn(self.run()));
+        }
+    }
+
+    /// Links the worker to all managers, and reports the `usage` of each running task. Never returns; safe to drop.
+    pub fn report_usage<U>(&self, seed: u64, mut usage: U) -> impl Future<Output = ()> + use<U>
+    where
+        U: FnMut(&TaskInfo) -> ResourceUsage,
+    {
+        let (report, reports) = watch::channel(NodeReport::default());
+        let dial = Arc::new(connect::Dial::new(self.security.client_config(), PeerName::Manager));
+        // A simulated task has no container, so no manager calls.
+        let config =
+            LinkConfig { dial, reports, answer: Arc::new(|_, _, _| Box::pin(async {})), seed };
+        let (links, node) = (link::run(self.remotes.watch(), config), self.node.clone());
+        let sampling = async move {
+            loop {
+                let running =
+                    node.tasks().into_iter().filter(|(_, state)| *state == TaskState::Running);
+                let tasks = running.map(|(task, _)| TaskUsage {
+                    task_id: task.id.to_string(),
+                    usage: Some(usage(&task)),
+                });
+                report.send_replace(NodeReport { tasks: tasks.collect(), ..Default::default() });
+                tokio::time::sleep(link::REPORT_INTERVAL).await;
+            }
+        };
+        async move {
+            tokio::join!(links, sampling);
         }
     }
 

@@ -1,4 +1,4 @@
-//! Serves HTTP/2 on a connection that is no worker's, with a task for each call.
+//! Serves HTTP/2 on a connection that does not carry a worker's session, with a task for each call.
 
 use std::{convert::Infallible, fmt::Display, pin::Pin, sync::Arc, time::Duration};
 
@@ -54,6 +54,12 @@ const MANAGERS: ConnectionQuota = ConnectionQuota {
     header_table_bytes: 4 * 1024,
     keepalive_interval: MANAGER_KEEPALIVE_INTERVAL,
 };
+const BULK: ConnectionQuota = ConnectionQuota {
+    streams: 1,
+    connection_window_bytes: MANAGERS.stream_window_bytes,
+    ..MANAGERS
+};
+
 const ANONYMOUS: ConnectionQuota = ConnectionQuota {
     streams: ANONYMOUS_STREAMS_MAX,
     stream_window_bytes: 64 * 1024,
@@ -79,7 +85,11 @@ where
     S::Future: Send,
 {
     let from = caller.remote_addr.clone();
-    let quota = if caller.is_manager() { MANAGERS } else { ANONYMOUS };
+    let quota = match &caller {
+        caller if caller.is_manager() => MANAGERS,
+        caller if caller.is_worker() => BULK,
+        _ => ANONYMOUS,
+    };
     let state = ConnectionState::default();
     let io = Observed::new(io, state.clone());
     let per_request = service_fn(move |request: Request<Incoming>| {

@@ -31,7 +31,7 @@ use crate::{
     caller::Caller,
     fd_limit,
     identity::ServerTls,
-    security::{MANAGER_ALPN, RAFT_ALPN},
+    security::{BULK_ALPN, MANAGER_ALPN, RAFT_ALPN},
     subject,
 };
 
@@ -173,6 +173,7 @@ struct Secured<'a> {
     stream: TlsStream<Stream>,
     place: Place<'a>,
     claims_raft: bool,
+    claims_bulk: bool,
     /// Set if the handshake was made with its configuration.
     users: Option<&'a dyn UserPort>,
 }
@@ -198,7 +199,7 @@ impl ConnectionLimits {
             stream = handshake => stream,
             () = stop.cancelled() => None,
         };
-        let Secured { mut stream, place, claims_raft, users } = stream?;
+        let Secured { mut stream, place, claims_raft, claims_bulk, users } = stream?;
         if let Some(users) = users {
             let Ok(permit) = self.user_connections.clone().try_acquire_owned() else {
                 self.stats.turned_away.fetch_add(1, Relaxed);
@@ -217,7 +218,7 @@ impl ConnectionLimits {
                 return None;
             }
         };
-        if !caller.is_anonymous() && !caller.is_manager() {
+        if !caller.is_anonymous() && !caller.is_manager() && !claims_bulk {
             let admission = self.admission.clone();
             return Some(
                 worker::admit(stream, caller, service, admission, place, stop).await?.boxed(),
@@ -264,16 +265,20 @@ impl ConnectionLimits {
             tracing::debug!(%from, "connection closed: this node has no certificate yet");
             return None;
         };
-        let [claims_manager, claims_raft] = [MANAGER_ALPN, RAFT_ALPN].map(|wanted| {
-            hello.client_hello().alpn().is_some_and(|mut names| names.any(|name| name == wanted))
-        });
+        let [claims_manager, claims_raft, claims_bulk] =
+            [MANAGER_ALPN, RAFT_ALPN, BULK_ALPN].map(|wanted| {
+                hello
+                    .client_hello()
+                    .alpn()
+                    .is_some_and(|mut names| names.any(|name| name == wanted))
+            });
         let Some(place) = self.admission.place(claims_manager).await else {
             self.stats.handshakes_timed_out.fetch_add(1, Relaxed);
             tracing::debug!(%from, "connection closed: too many TLS handshakes for {PLACE_WAIT_MAX:?}");
             return None;
         };
         let stream = self.in_time(from, hello.into_stream(config)).await?;
-        Some(Secured { stream, place, claims_raft, users })
+        Some(Secured { stream, place, claims_raft, claims_bulk, users })
     }
 
     /// The result of one half of a handshake; `None` if it failed or timed out, which is counted.

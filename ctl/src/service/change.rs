@@ -26,6 +26,13 @@ pub async fn change(
         let service: Service = resolve(connection, given).await?;
         let mut spec = service.spec.clone().unwrap_or_default();
         edit(&service, &mut spec).await?;
+        if let Some(ignored) = service
+            .spec
+            .as_ref()
+            .and_then(|stored| skep_objects::autoscale::ignored_replicas(stored, &spec))
+        {
+            return Err(Failure::Invalid(format!("cannot scale service {given}: {ignored}")));
+        }
         let is_job = matches!(spec.mode, Some(Mode::ReplicatedJob(_) | Mode::GlobalJob(_)));
         if service.spec.as_ref() == Some(&spec) && !is_job {
             return Ok(service);

@@ -45,7 +45,13 @@ impl Explain {
         let request = session.connection.request(ExplainRequest { subject: Some(subject) });
         let reply = session.connection.scheduling().explain(request).await;
         let doing = format!("explain {}", self.subject);
-        let explained = reply.map_err(Failure::call(doing))?.into_inner();
+        let mut explained = reply.map_err(Failure::call(doing))?.into_inner();
+        crate::container::add_hints(
+            &session.connection,
+            &explained.service_id,
+            &mut explained.tasks,
+        )
+        .await;
         let refused = |error: FieldsError| Failure::Usage(format!("--format: {error}"));
         match &self.format {
             Format::Table => {

@@ -14,7 +14,7 @@ pub fn lost_features(cluster: &Cluster, services: &[Service]) -> Vec<String> {
     let is_sticky = |service: &Service| {
         service.spec.as_ref().is_some_and(|spec| is_sticky_in(|| Some(cluster), spec))
     };
-    let features: [Feature<'_>; 8] = [
+    let features: [Feature<'_>; 9] = [
         (
             &|service| labels::has(service, labels::API_ROLE),
             "get no answers on their Docker socket, and after a restart one with all rights",
@@ -22,6 +22,10 @@ pub fn lost_features(cluster: &Cluster, services: &[Service]) -> Vec<String> {
         (
             &is_sticky,
             "are not sticky, and a task may start without its data; first add a constraint on the node",
+        ),
+        (
+            &|service| labels::has(service, labels::AUTOSCALE_MAX),
+            "are not autoscaled, and keep their replicas until the next deployment",
         ),
         (&|service| labels::has(service, labels::DRAIN_DELAY), "have no drain delay"),
         (&|service| labels::has(service, labels::PROGRESS_DEADLINE), "have no progress deadline"),

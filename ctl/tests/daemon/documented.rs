@@ -69,6 +69,11 @@ fn the_examples_in_workloads_work() {
 }
 
 #[test]
+fn the_examples_in_autoscaling_work() {
+    examples_hold("docs/autoscaling.md", &Daemon::with_workers(3));
+}
+
+#[test]
 fn the_examples_in_stacks_work() {
     examples_hold("docs/stacks.md", &Daemon::with_workers(3));
 }
@@ -123,6 +128,8 @@ fn every_command_and_option_is_documented() {
         "backup",
         "services",
         "workloads",
+        "debugging",
+        "autoscaling",
         "networks",
         "takeover",
         "stacks",

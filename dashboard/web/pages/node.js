@@ -6,11 +6,13 @@ import { h } from '../dom.js';
 import { nodeHealth, reservedOn } from '../health.js';
 import { facts, heading, labelList, nothing, section, status, usage, when } from '../parts.js';
 import { path } from '../route.js';
+import { may } from '../session.js';
 import { swarm, tasksOnNode } from '../swarm.js';
 import { count, table } from '../table.js';
 import { RUNNING, bytes, cpus, time } from '../words.js';
 import { roleOf } from './nodes.js';
 import { TASK_COLUMNS, inOrder } from './tasks.js';
+import { usagePlots } from './usage.js';
 
 /** @param {string} given The ID of the node, or of its paired daemon. */
 export function nodePage(given) {
@@ -37,6 +39,7 @@ export function nodePage(given) {
       ['Labels', labelList(node.labels)],
       ['Engine labels', labelList(node.engine_labels)],
     ]),
+    may('view') && usagePlots(`--node=${id}`),
     section(
       'Tasks',
       count(tasks.filter((task) => task.state <= RUNNING).length, tasks.length, 'tasks'),

@@ -19,6 +19,7 @@ import { explanation } from './explanation.js';
 import { revisions, runs } from './history.js';
 import { portText } from './services.js';
 import { TASK_COLUMNS, inOrder } from './tasks.js';
+import { usagePlots } from './usage.js';
 
 /** Old and new versions side by side, until the update is over. @param {Service} service @param {Health} health */
 function versions(service, health) {
@@ -162,6 +163,7 @@ export function servicePage(id) {
       ['ID', h('code', null, id)],
       ['Labels', labelList(service.labels)],
     ]),
+    usagePlots(id),
     changes(service),
     runs(service),
     revisions(service),

@@ -8,6 +8,7 @@
 
 pub mod backend;
 pub mod channel;
+pub mod containers;
 pub mod entrance;
 pub mod events;
 pub mod identity;

@@ -32,6 +32,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum size of such a response.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
+/// The headers of the engine that are passed on for the container of a task on another node.
+pub const CONTAINER_HEADERS: [&str; 2] = ["content-type", "x-docker-container-path-stat"];
+
 /// The Docker Engine of this machine.
 #[derive(Clone, Debug)]
 pub struct Engine {
@@ -74,7 +77,7 @@ impl Engine {
         let mut response = self.send(request).await?;
         response.extensions_mut().insert(FromEngine);
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            let hijacked = Hijacked(hyper::upgrade::on(&mut response));
+            let hijacked = Hijacked::Engine(hyper::upgrade::on(&mut response));
             response.extensions_mut().insert(hijacked);
             if adds_upgrade {
                 *response.status_mut() = StatusCode::OK;
@@ -196,6 +199,21 @@ pub struct RequestedVersion(pub ApiVersion);
 
 #[deprecated(note = "renamed to `RequestedVersion`")]
 pub use RequestedVersion as Asked;
+
+/// Makes a request ask for an API version such as `1.41`, or the nearest that the engine has. Other text has no effect.
+pub fn set_version(request: &mut Request, version: &str) {
+    if let Some(version) = ApiVersion::reported(version) {
+        request.extensions_mut().insert(RequestedVersion(version));
+    }
+}
+
+/// Takes the raw connection out of a response of [`Engine::pass`], if the engine has hijacked it.
+pub fn take_hijacked(response: &mut Response) -> Option<hyper::upgrade::OnUpgrade> {
+    match response.extensions_mut().remove()? {
+        Hijacked::Engine(upgrade) => Some(upgrade),
+        Hijacked::Container(_) => None,
+    }
+}
 
 /// Builds a GET request.
 pub fn get(path: &str) -> Request {

@@ -6,6 +6,7 @@
 
 mod body;
 mod connection;
+mod containers;
 mod distribution;
 pub mod engine;
 pub mod error;

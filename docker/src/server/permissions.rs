@@ -1,7 +1,9 @@
 //! The permission that each route needs. The calls that its handler makes are checked too, and decide about stacks.
 
 use http::Method;
-use skep_proto::roles::Permission::{self, Administer, Deploy, Discover, Logs, Operate, View};
+use skep_proto::roles::Permission::{
+    self, Administer, Deploy, Discover, Exec, Logs, Operate, View,
+};
 
 /// Method, path and permission of each route. Everything else belongs to the engine, and needs an administrator.
 pub const ROUTES: &[(&str, &str, Permission)] = &[
@@ -24,6 +26,16 @@ pub const ROUTES: &[(&str, &str, Permission)] = &[
     ("GET", "/tasks", Discover),
     ("GET", "/tasks/{id}", Discover),
     ("GET", "/tasks/{id}/logs", Logs),
+    ("GET", "/containers/{id}/json", Logs),
+    ("GET", "/containers/{id}/logs", Logs),
+    ("GET", "/containers/{id}/stats", View),
+    ("HEAD", "/containers/{id}/archive", Exec),
+    ("GET", "/containers/{id}/archive", Exec),
+    ("PUT", "/containers/{id}/archive", Exec),
+    ("POST", "/containers/{id}/exec", Exec),
+    ("POST", "/exec/{id}/start", Exec),
+    ("POST", "/exec/{id}/resize", Exec),
+    ("GET", "/exec/{id}/json", Exec),
     ("GET", "/networks", Discover),
     ("POST", "/networks/create", Deploy),
     ("POST", "/networks/prune", Administer),

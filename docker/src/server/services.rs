@@ -220,7 +220,14 @@ async fn update(
     };
     let of_image = pull::prepare(&context, api, &mut task, options).await;
     spec.task = Some(task.into());
-    let warnings = warnings(of_image, &spec);
+    let mut warnings = warnings(of_image, &spec);
+    if let Some(ignored) = service
+        .spec
+        .as_ref()
+        .and_then(|stored| skep_objects::autoscale::ignored_replicas(stored, &spec))
+    {
+        warnings.get_or_insert_default().push(ignored);
+    }
     let request = UpdateServiceRequest {
         service_id: service.id,
         service_version: Some(Version { index: version }),

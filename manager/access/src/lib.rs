@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod containers;
 mod operate;
 pub mod policy;
 mod principal;

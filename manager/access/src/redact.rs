@@ -3,7 +3,7 @@
 use skep_proto::{
     interned::Interned,
     roles::Permission::{Deploy, Discover, View},
-    skep::{Deployment, DeploymentPart},
+    skep::{Autoscaling, Deployment, DeploymentPart},
     swarmkit::{
         Cluster, Config, Network, Node, Resource, Secret, Service, ServiceSpec, Task, TaskSpec,
         object::Object, task_spec::Runtime,
@@ -168,6 +168,10 @@ impl Visible for Deployment {
 /// Of all resources, users see the histories of their stacks.
 impl Visible for Resource {
     fn show(&mut self, scope: &Scope<'_>) -> bool {
+        if self.kind == Autoscaling::KIND {
+            return skep_resources::decode::<Autoscaling>(self)
+                .is_ok_and(|record| scope.may_for_service(View, &record.service_id));
+        }
         if self.kind == DeploymentPart::KIND {
             return skep_resources::decode::<DeploymentPart>(self)
                 .is_ok_and(|part| scope.may(Deploy, Some(&part.stack)));

@@ -63,6 +63,9 @@ targets! {
     swarmkit::SubscribeLogsRequest: |request, tables| services(tables, &request.selector.clone().unwrap_or_default().service_ids);
     skep::ExplainRequest: |request, tables| explained(tables, request.subject.as_ref());
     skep::PlanRequest: |request, _| annotated(request.spec.as_ref().and_then(|spec| spec.annotations.as_ref()));
+    skep::ContainerFrame: |request, tables| request.call().map(|call| container(tables, call)).unwrap_or_default();
+    skep::GetUsageRequest: |request, tables| services(tables, &request.service_ids);
+    skep::GetUsageHistoryRequest: |_request, _| Target::default();
     skep::DrainRequest: |request, tables| nodes(tables, &request.node_ids);
     skep::RebalanceRequest: |request, tables| services(tables, &request.service_ids).with(if request.dry_run { "dry run" } else { "" });
     skep::CancelRebalanceRequest: |request, tables| services(tables, &request.service_ids);
@@ -143,6 +146,30 @@ fn task(tables: &Tables, id: &str) -> Target {
             stack: stack_of_task(task).unwrap_or_default().to_owned(),
         },
     )
+}
+
+/// Of a command only the program: its arguments may be secret.
+fn container(tables: &Tables, call: &skep::ContainerCall) -> Target {
+    let path = || {
+        let encoded = call
+            .query
+            .split('&')
+            .find_map(|pair| pair.strip_prefix("path="))
+            .unwrap_or_default()
+            .replace('+', " ");
+        percent_encoding::percent_decode_str(&encoded).decode_utf8_lossy().into_owned()
+    };
+    let detail = match call.operation() {
+        skep::ContainerOperation::GetArchive => format!("from {}", path()),
+        skep::ContainerOperation::PutArchive => format!("to {}", path()),
+        skep::ContainerOperation::Forward => format!("port {}", call.port),
+        _ => call
+            .exec
+            .iter()
+            .flat_map(|exec| exec.command.first()?.split_whitespace().next())
+            .collect(),
+    };
+    task(tables, &call.task_id).with(&detail)
 }
 
 fn nodes(tables: &Tables, ids: &[String]) -> Target {

@@ -2,7 +2,7 @@
 
 use std::mem::discriminant;
 
-use skep_objects::{cron::is_scheduled, service::is_job_spec};
+use skep_objects::{autoscale, cron::is_scheduled, service::is_job_spec};
 use skep_proto::{
     canary::awaits_promotion,
     role_constraint::Form,
@@ -118,9 +118,10 @@ fn needs_another_attempt(swarm: Swarm<'_>, live: &Service, spec: &ServiceSpec) -
         && !has_run_once(spec, &progress())
 }
 
-/// Keeps the count of forced updates, the registry credentials unless there are new ones, and what a registry has said about the
+/// Keeps the autoscaler's replicas, the count of forced updates, the registry credentials unless there are new ones, and what a registry has said about the
 /// same image unless it was asked again. Dropping any of them would restart the tasks.
 pub fn keep_what_files_lack(spec: &mut ServiceSpec, live: &ServiceSpec) {
+    autoscale::keep_replicas(spec, autoscale::replicas(live));
     let (Some(task), Some(live_task)) = (&mut spec.task, &live.task) else { return };
     task.force_update = live_task.force_update;
     let (Some(container), Some(live)) = (container(task), container_of(live_task)) else { return };

@@ -38,13 +38,31 @@ pub const CRON_TIMEOUT: &str = "skep.cron.timeout";
 /// Whether due times are ignored.
 pub const CRON_SUSPEND: &str = "skep.cron.suspend";
 
+/// The fewest replicas that the autoscaler leaves.
+pub const AUTOSCALE_MIN: &str = "skep.autoscale.min";
+/// The most replicas. It turns autoscaling on.
+pub const AUTOSCALE_MAX: &str = "skep.autoscale.max";
+/// The CPU that each task should use.
+pub const AUTOSCALE_CPU: &str = "skep.autoscale.cpu";
+/// The Prometheus query for the load of the whole service.
+pub const AUTOSCALE_QUERY: &str = "skep.autoscale.query";
+/// The part of the query's result that each task should take.
+pub const AUTOSCALE_TARGET: &str = "skep.autoscale.target";
+/// How long the load must be low before tasks are removed.
+pub const AUTOSCALE_DOWN_AFTER: &str = "skep.autoscale.down-after";
 /// The role that a mounted Docker socket has.
 pub const API_ROLE: &str = "skep.api-role";
 /// The stack that a service belongs to.
 pub const STACK: &str = "com.docker.stack.namespace";
 
 /// All of Skep's labels of services. One that extends the name of another one by a dot has no effect without it.
-pub const ALL: [&str; 19] = [
+pub const ALL: [&str; 25] = [
+    AUTOSCALE_MIN,
+    AUTOSCALE_MAX,
+    AUTOSCALE_CPU,
+    AUTOSCALE_QUERY,
+    AUTOSCALE_TARGET,
+    AUTOSCALE_DOWN_AFTER,
     API_ROLE,
     LOCAL_DATA,
     LOST_AFTER,
@@ -67,7 +85,8 @@ pub const ALL: [&str; 19] = [
 ];
 
 /// The labels that turn on what stock managers and older ones do not know.
-pub const FEATURES: [&str; 6] = [STICKY, DRAIN_DELAY, PROGRESS_DEADLINE, CANARY, CRON, API_ROLE];
+pub const FEATURES: [&str; 7] =
+    [AUTOSCALE_MAX, STICKY, DRAIN_DELAY, PROGRESS_DEADLINE, CANARY, CRON, API_ROLE];
 
 /// A label with a wrong value.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,8 +7,10 @@
 #![warn(missing_docs)]
 
 pub mod api_role;
+pub mod autoscale;
 pub mod canary;
 pub mod cluster;
+pub mod containers;
 pub mod cron;
 pub mod labels;
 pub mod names;

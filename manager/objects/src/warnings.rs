@@ -63,10 +63,12 @@ fn unknown_labels(spec: &ServiceSpec) -> impl Iterator<Item = String> {
 /// A label of the containers instead of the service, or one whose main label is missing.
 fn without_effect(spec: &ServiceSpec, label: &str) -> Option<String> {
     if labels::text(spec, label).is_some() {
-        let main = label
-            .rsplit_once('.')
-            .map(|(main, _)| main)
-            .filter(|main| labels::ALL.contains(main))?;
+        let main = match label.rsplit_once('.')?.0 {
+            _ if label == labels::AUTOSCALE_TARGET => labels::AUTOSCALE_QUERY,
+            "skep.autoscale" => labels::AUTOSCALE_MAX,
+            main if labels::ALL.contains(&main) => main,
+            _ => return None,
+        };
         return labels::text(spec, main)
             .is_none()
             .then(|| format!("label {label} has no effect without {main}"));

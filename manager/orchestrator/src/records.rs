@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use skep_objects::labels;
 use skep_proto::{
     ids::ResourceId,
-    skep::{Canary, JobSchedule, ServiceRevision},
+    skep::{Autoscaling, Canary, JobSchedule, ServiceRevision},
     swarmkit::{Resource, Service},
 };
 use skep_resources::{Typed, name};
@@ -76,6 +76,7 @@ fn obsolete(tables: &Tables, group: &[&str]) -> BTreeSet<ResourceId> {
     }
     let revisions = of_kind::<ServiceRevision>(tables, group);
     revisions
+        .chain(of_kind::<Autoscaling>(tables, group))
         .chain(of_kind::<Canary>(tables, group))
         .chain(of_kind::<JobSchedule>(tables, group))
         .collect()

@@ -7,6 +7,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod autoscaling;
 pub mod canary;
 pub mod deployment;
 pub mod job_schedule;

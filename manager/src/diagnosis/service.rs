@@ -30,10 +30,17 @@ impl DiagnosisService {
         let request = DiagnosisReportRequest { log_bytes_max, metrics };
         let managers = collect(&self.reporter, &request).await;
         let view = self.reporter.manager.as_ref().map(|manager| manager.store.view());
+        let samples =
+            self.reporter.manager.as_ref().map(|manager| manager.services.reports.samples());
         let now = self.reporter.clock.now();
         // It reads every task.
         let deciding = skep_host::spawn_blocking(move || {
-            let facts = Facts { now, managers: &managers, tables: view.as_deref() };
+            let facts = Facts {
+                now,
+                managers: &managers,
+                tables: view.as_deref(),
+                samples: samples.as_ref(),
+            };
             let findings = findings(&facts).into_iter().map(Into::into).collect();
             DiagnoseResponse { findings, managers }
         });

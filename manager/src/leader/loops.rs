@@ -6,7 +6,7 @@ use crate::{backup::former_members, keys, logs, roles, workloads::prometheus};
 /// The loops of one leadership, one per line. A loop gets the time and random numbers only from its arguments.
 #[rustfmt::skip]
 pub(super) fn all(context: &ManagerContext) -> Vec<Loop> {
-    let LeaderServices { dispatcher, logs: broker, authority, allocator, deployer } = &context.services;
+    let LeaderServices { dispatcher, logs: broker, authority, allocator, deployer, reports, .. } = &context.services;
     let store = || context.store.clone();
     let group = || context.group.clone();
     let clock = || context.clock.clone();
@@ -27,6 +27,7 @@ pub(super) fn all(context: &ManagerContext) -> Vec<Loop> {
         Loop::new("rebalance-on-return", skep_orchestrator::rebalance_on_return(store(), clock())),
         Loop::spawned("update-supervisor", skep_orchestrator::supervise_updates(store(), prometheus::queries(store()))),
         Loop::new("scheduled-jobs", skep_cron::run(store(), clock())),
+        Loop::spawned("autoscaler", skep_usage::autoscale::run(store(), reports.clone(), prometheus::queries(store()), clock())),
         Loop::new("obsolete-records", skep_orchestrator::remove_obsolete_records(store())),
         Loop::new("scheduler", skep_scheduler::run(store(), clock())),
         Loop::new("constraint-enforcer", skep_scheduler::enforcer::run(store())),

@@ -22,9 +22,13 @@ use skep_proto::{
 };
 use skep_raft_group::RaftGroup;
 use skep_store::Store;
+use skep_usage::Reports;
+use tokio_util::sync::CancellationToken;
 
 use self::defaults::ClusterSeed;
-use crate::{authority, deployments::Deployer, logs::LogBroker, random::RandomSource};
+use crate::{
+    authority, containers::Links, deployments::Deployer, logs::LogBroker, random::RandomSource,
+};
 
 /// What the services of every manager use.
 #[derive(Clone)]
@@ -69,6 +73,10 @@ pub struct LeaderServices {
     pub allocator: AllocatorStatus,
     /// Deployments of stacks.
     pub deployer: Deployer,
+    /// The usage of tasks, for the autoscaler. Every manager has it.
+    pub reports: Reports,
+    /// The links that bring those reports. They also work on every manager.
+    pub links: Links,
 }
 
 /// Runs the control loops. Returns only if one of them does, which is a bug, with its name.
@@ -85,6 +93,7 @@ impl LeaderServices {
         security: &SecurityConfig,
         clock: &Clock,
         random: &RandomSource,
+        stop: &CancellationToken,
     ) -> LeaderServices {
         let node_id = security.identity().node_id;
         let dispatcher = DispatcherService::new(DispatcherConfig {
@@ -101,7 +110,10 @@ impl LeaderServices {
             clock.clone(),
             random.clone(),
         );
+        let reports = Reports::default();
         LeaderServices {
+            links: Links::new(reports.clone(), stop.clone()),
+            reports,
             dispatcher,
             logs: LogBroker::new(store.clone(), clock.clone()),
             authority,

@@ -19,7 +19,7 @@ use std::{
 
 use parking_lot::Mutex;
 use skep_docker::server::engine::Engine;
-use skep_proto::skep::GetStatusResponse;
+use skep_proto::skep::{ContainerAccess, GetStatusResponse};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -30,6 +30,7 @@ use tracing::warn;
 use self::{follower::Follower, problem::Problem};
 pub use self::{join::EngineJoinOptions, pair::send as pair};
 use crate::{
+    containers,
     daemon::{Daemon, State},
     socket_mounts::SocketMounts,
 };
@@ -54,6 +55,8 @@ pub struct EngineConfig {
     pub is_auto: bool,
     /// The daemon's socket for Docker's API, which tasks get in place of the engine's.
     pub api_socket: Option<PathBuf>,
+    /// What managers may do with the containers of its tasks.
+    pub access: ContainerAccess,
 }
 
 /// Access to the loops that work with the engine, if the daemon has one. Cheap to clone.
@@ -77,7 +80,7 @@ impl fmt::Debug for EngineHandle {
     }
 }
 
-/// Gives the daemon its engine, if it has one. The returned future keeps the two paired until `shutdown`.
+/// Gives the daemon its engine, if it has one. The returned future keeps the two paired, and the node linked to its managers, until `shutdown`.
 pub fn start(
     config: Option<EngineConfig>,
     daemon: Daemon,
@@ -88,7 +91,15 @@ pub fn start(
     }
     async move {
         match daemon.engine() {
-            Some(engine) => shutdown.run_until_cancelled(engine.run(&daemon)).await,
+            Some(engine) => {
+                let both = async {
+                    tokio::join!(
+                        engine.run(&daemon),
+                        containers::node::run(&daemon, &engine.config)
+                    )
+                };
+                shutdown.run_until_cancelled(both).await.map(drop)
+            }
             None => shutdown.run_until_cancelled(pair::release_engine(&daemon)).await,
         };
     }

@@ -269,6 +269,11 @@ impl Node {
         self.remotes.watch().borrow().iter().map(peer).collect()
     }
 
+    /// Follows the list of all managers that the node's agent knows.
+    pub fn watch_known_managers(&self) -> watch::Receiver<Vec<skep_agent::Remote>> {
+        self.remotes.watch()
+    }
+
     /// Connects to one of the known managers.
     pub async fn connect_to_manager(&self) -> Result<Channel, ConnectError> {
         let addr = self.remotes.choose().map(|remote| remote.addr).unwrap_or_default();

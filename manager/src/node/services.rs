@@ -6,12 +6,14 @@ use skep_api::{Health, RaftServices};
 use skep_proto::{
     skep::{
         audit_server::AuditServer, authentication_server::AuthenticationServer,
-        backups_server::BackupsServer, deployments_server::DeploymentsServer,
-        diagnosis_server::DiagnosisServer, former_members_server::FormerMembersServer,
-        moves_server::MovesServer, networks_server::NetworksServer, pairing_server::PairingServer,
-        raft_admin_server::RaftAdminServer, scheduling_server::SchedulingServer,
-        sessions_server::SessionsServer, summaries_server::SummariesServer,
-        users_server::UsersServer, workloads_server::WorkloadsServer,
+        backups_server::BackupsServer, containers_server::ContainersServer,
+        deployments_server::DeploymentsServer, diagnosis_server::DiagnosisServer,
+        former_members_server::FormerMembersServer, moves_server::MovesServer,
+        networks_server::NetworksServer, node_links_server::NodeLinksServer,
+        pairing_server::PairingServer, raft_admin_server::RaftAdminServer,
+        scheduling_server::SchedulingServer, sessions_server::SessionsServer,
+        stats_server::StatsServer, summaries_server::SummariesServer, users_server::UsersServer,
+        workloads_server::WorkloadsServer,
     },
     swarmkit::{
         ca_server::CaServer, control_server::ControlServer, dispatcher_server::DispatcherServer,
@@ -27,6 +29,7 @@ use crate::{
     attachments::AttachmentService,
     audit::AuditService,
     backup::{former_members::FormerMembersService, service::BackupService},
+    containers::ContainersService,
     control::ControlService,
     deployments::DeploymentsService,
     diagnosis::DiagnosisService,
@@ -35,6 +38,7 @@ use crate::{
     networks::NetworksService,
     pairing::PairingService,
     scheduling::SchedulingService,
+    usage::StatsService,
     users::UsersService,
     watch::WatchService,
     workloads::WorkloadsService,
@@ -51,6 +55,7 @@ pub fn remote(
 ) -> Routes {
     common(context, access, admin, diagnosis)
         .add_service(FormerMembersServer::new(former))
+        .add_service(NodeLinksServer::new(context.services.links.clone()))
         .add_service(raft.raft())
         .add_service(raft.raft_stream())
         .add_service(raft.raft_membership())
@@ -65,9 +70,21 @@ pub fn local(
     admin: &RaftAdminService,
     diagnosis: &DiagnosisService,
     backups: BackupService,
+    history: skep_usage::History,
 ) -> Routes {
+    let ManagerContext { store, group, services, .. } = context;
     common(context, access, &admin.for_operators(), diagnosis)
         .add_service(BackupsServer::new(backups))
+        .add_service(ContainersServer::new(ContainersService {
+            store: store.clone(),
+            group: group.clone(),
+            links: services.links.clone(),
+        }))
+        .add_service(StatsServer::new(StatsService {
+            store: store.clone(),
+            reports: services.reports.clone(),
+            history,
+        }))
         .add_service(SummariesServer::new(WatchService::new(context.store.clone())))
         .add_service(Health::local().service())
         .prepare()

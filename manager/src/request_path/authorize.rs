@@ -10,7 +10,6 @@ use std::{
 
 use futures::{FutureExt as _, future::BoxFuture};
 use http::{Request, Response};
-use http_body_util::Full;
 use skep_access::{
     Principal, Scope,
     rules::{Need, Rule},
@@ -26,7 +25,7 @@ use skep_proto::roles::Permission;
 use tonic::{Code, Status, body::Body};
 use tower::{Service, ServiceExt as _};
 
-use super::messages::{UserResponse, read_request};
+use super::messages::{UserResponse, read_first, read_request};
 use crate::{
     access::{Access, throttled},
     audit::{Outcome, Record},
@@ -195,9 +194,12 @@ impl Call {
         if let Some(decode) = self.rule.decode.filter(|_| is_restricted || self.is_audited) {
             let bytes_max = MAX_UNARY_BYTES
                 + if self.route.method.client_streaming { REQUEST_BYTES_MAX } else { 0 };
-            let (whole, messages) =
-                read_request(std::mem::take(request.body_mut()), bytes_max).await?;
-            *request.body_mut() = Body::new(Full::new(whole));
+            let body = std::mem::take(request.body_mut());
+            let (body, messages) = match self.rule.decodes_only_first {
+                true => read_first(body, MAX_UNARY_BYTES).await?,
+                false => read_request(body, bytes_max).await?,
+            };
+            *request.body_mut() = body;
             let decoded = decode(messages)?;
             self.target = decoded.target(&self.access.store.view());
             if principal.as_ref().is_some_and(|own| {

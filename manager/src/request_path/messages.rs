@@ -3,10 +3,10 @@
 use std::{future::pending, sync::Arc};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use futures::{FutureExt as _, future::BoxFuture, stream};
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
 use http::HeaderMap;
 use http_body::Frame;
-use http_body_util::{BodyExt as _, LengthLimitError, Limited, StreamBody};
+use http_body_util::{BodyExt as _, BodyStream, Full, LengthLimitError, Limited, StreamBody};
 use skep_access::{Principal, rules::Filter};
 use skep_client::identity::Identity;
 use tonic::{Status, body::Body};
@@ -23,7 +23,7 @@ const SHORT_MESSAGE_BYTES_MAX: usize = 1 << 20;
 pub(super) async fn read_request(
     body: Body,
     bytes_max: usize,
-) -> Result<(Bytes, Vec<Bytes>), Status> {
+) -> Result<(Body, Vec<Bytes>), Status> {
     let collected = Limited::new(body, bytes_max).collect().await.map_err(|error| {
         match error.is::<LengthLimitError>() {
             true => {
@@ -39,7 +39,32 @@ pub(super) async fn read_request(
             .ok_or_else(|| Status::invalid_argument("the request is cut off"))?;
         messages.push(rest.split_to(length).slice(PREFIX_BYTES..));
     }
-    Ok((whole, messages))
+    Ok((Body::new(Full::new(whole)), messages))
+}
+
+/// Reads the first message of a request, and returns it with the whole request.
+pub(super) async fn read_first(
+    mut body: Body,
+    bytes_max: usize,
+) -> Result<(Body, Vec<Bytes>), Status> {
+    let mut read = BytesMut::new();
+    let length = loop {
+        if let Some(length) = complete_length(&read)? {
+            break length;
+        }
+        if read.len() > bytes_max {
+            return Err(Status::resource_exhausted(format!(
+                "the request is larger than {bytes_max} bytes"
+            )));
+        }
+        let frame =
+            body.frame().await.ok_or_else(|| Status::invalid_argument("the request is cut off"))?;
+        read.put(frame?.into_data().unwrap_or_default());
+    };
+    let read = read.freeze();
+    let first = read.slice(PREFIX_BYTES..length);
+    let frames = stream::iter([Ok(Frame::data(read))]).chain(BodyStream::new(body));
+    Ok((Body::new(StreamBody::new(frames)), vec![first]))
 }
 
 /// The length of the first message with its prefix, if all of it is there.

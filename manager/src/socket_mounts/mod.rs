@@ -14,6 +14,11 @@ mod run;
 mod side;
 mod sockets;
 
+pub(crate) use self::{
+    obstacle::{Obstacle, cannot},
+    process::Process,
+    reconcile::TASK_LABEL,
+};
 pub use self::{
     run::{SocketMounts, run},
     sockets::Sockets,

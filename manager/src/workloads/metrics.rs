@@ -17,8 +17,8 @@ use skep_resources::{job_schedule, name};
 use skep_store::{By, Object as _, Tables};
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct ByService {
-    service: String,
+pub struct ByService {
+    pub service: String,
 }
 
 /// Adds the metrics.

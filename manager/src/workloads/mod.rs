@@ -7,4 +7,7 @@ mod service;
 #[cfg(test)]
 mod tests;
 
-pub use self::{metrics::register as register_metrics, service::WorkloadsService};
+pub use self::{
+    metrics::{ByService, register as register_metrics},
+    service::WorkloadsService,
+};

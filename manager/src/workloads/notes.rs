@@ -1,4 +1,4 @@
-//! Sentences about sticky slots, leaving tasks, canaries, revisions and schedules, for explanations and dry runs.
+//! Sentences about sticky slots, leaving tasks, canaries, revisions, schedules and autoscaling, for explanations and dry runs.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -6,6 +6,7 @@ use skep_cron::Policy;
 use skep_diagnosis::finding::{counted, shortened};
 use skep_input::duration::duration_text;
 use skep_objects::{
+    autoscale::{self, AutoscalePolicy},
     canary::CanaryPolicy,
     names,
     node::is_lost,
@@ -43,6 +44,17 @@ pub fn of_service(tables: &Tables, service: &Service, now: SystemTime) -> Vec<St
             last.number.saturating_add(1)
         ));
     }
+    if let Some(last) = skep_resources::autoscaling::get(tables, &service.id).decisions.last() {
+        let time = skep_proto::prost_types::Timestamp { nanos: 0, ..last.time.unwrap_or_default() };
+        notes.push(format!(
+            "the autoscaler went from {} to {} replicas at {time}: {}",
+            last.from, last.to, last.reason
+        ));
+    }
+    notes.extend(
+        autoscale_hold(tables, service)
+            .map(|why| format!("the autoscaler holds the count, because {why}")),
+    );
     if let Some(run) = job_schedule::get(tables, &service.id).runs.last() {
         notes.push(format!("{}; see 'skep service runs {name}'", describe_run(run)));
     }
@@ -79,8 +91,28 @@ fn of_spec(tables: &Tables, service: &Service, now: SystemTime) -> Vec<String> {
         notes
             .push(format!("before a planned stop, a task is leaving for {}", duration_text(delay)));
     }
+    notes.extend(AutoscalePolicy::of(spec).ok().flatten().map(|policy| autoscaling(&policy, spec)));
     notes.extend(Policy::of(service).map(|policy| schedule(&policy, now)));
     notes
+}
+
+fn autoscaling(policy: &AutoscalePolicy, spec: &ServiceSpec) -> String {
+    let cpu = policy.nano_cpus.map(|target| format!("{:.2} CPUs", target as f64 / 1e9));
+    let query = policy.query.as_ref().map(|(_, target)| format!("{target} of its query"));
+    let targets = Vec::from_iter(cpu.into_iter().chain(query)).join(" and ");
+    let stopped =
+        if autoscale::replicas(spec) == Some(0) { ", once it is scaled up from 0" } else { "" };
+    format!(
+        "it is autoscaled between {} and {} replicas, to {targets} per task{stopped}",
+        policy.min, policy.max
+    )
+}
+
+/// Why the autoscaler leaves a service as it is for lack of data, if it does.
+pub fn autoscale_hold(tables: &Tables, service: &Service) -> Option<String> {
+    let spec = service.spec.as_ref().filter(|spec| autoscale::replicas(spec) > Some(0))?;
+    skep_objects::labels::text(spec, skep_objects::labels::AUTOSCALE_MAX)?;
+    Some(skep_resources::autoscaling::get(tables, &service.id).hold).filter(|why| !why.is_empty())
 }
 
 fn schedule(Policy { schedule, is_suspended, .. }: &Policy, now: SystemTime) -> String {

@@ -2,7 +2,7 @@
 
 use skep_objects::names::hostname;
 use skep_proto::{
-    skep::{Canary, JobSchedule, ServiceRevision},
+    skep::{Autoscaling, Canary, JobSchedule, ServiceRevision},
     swarmkit::{Node, Resource, Service, Task},
 };
 use skep_resources::Typed as _;
@@ -19,9 +19,9 @@ pub fn check(world: &World) -> Result<(), String> {
         return Err(format!("{} is left", describe_task(tables, task)));
     }
     let mut kinds = tables.all::<Resource>().map(|resource| resource.kind.as_str());
-    if let Some(kind) =
-        kinds.find(|kind| [Canary::KIND, JobSchedule::KIND, ServiceRevision::KIND].contains(kind))
-    {
+    if let Some(kind) = kinds.find(|kind| {
+        [Autoscaling::KIND, Canary::KIND, JobSchedule::KIND, ServiceRevision::KIND].contains(kind)
+    }) {
         return Err(format!("an object of the kind {kind} is left"));
     }
     for node in tables.all::<Node>() {

@@ -3,6 +3,7 @@
 //! They state the rules in their own words, and use none of the product's decisions.
 
 mod addresses;
+mod autoscaling;
 mod canaries;
 mod change;
 pub mod cleanup;
@@ -36,6 +37,7 @@ pub struct Invariants {
     checked: Option<(View, u32)>,
     restored_tasks: BTreeSet<String>,
 
+    autoscaling: autoscaling::Autoscaling,
     liveness: liveness::Liveness,
     quorum_margin: quorum_margin::QuorumMargin,
     secrets: secrets::Secrets,
@@ -86,6 +88,7 @@ impl Invariants {
         named("placement", placement::check(change))?;
         named("sticky", self.sticky.check(change, &self.ledger.lock()))?;
         named("leaving", self.leaving.check(change))?;
+        named("autoscaling", self.autoscaling.check(change))?;
         named("canaries", canaries::check(change))?;
         named("revisions", revisions::check(change))?;
         named("schedules", self.schedules.check(change))?;

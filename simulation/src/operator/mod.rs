@@ -92,6 +92,7 @@ enum Phase {
 pub struct Operator {
     operations: Vec<Operation>,
     mean_interval: Duration,
+    is_autoscaled: bool,
     phase: Phase,
     members: Members,
     ledger: Arc<Mutex<Ledger>>,
@@ -109,6 +110,7 @@ impl Operator {
         Operator {
             operations: plan.operations.clone(),
             mean_interval: plan.operation_interval,
+            is_autoscaled: plan.is_autoscaled,
             phase: Phase::Setup,
             members: Members::new(plan),
             ledger: Arc::default(),
@@ -198,7 +200,7 @@ impl Operator {
         let Some(tables) = world.committed() else { return Vec::new() };
         let mut calls = self.members.remove_stale_nodes(world, tables, self.phase == Phase::Repair);
         match self.phase {
-            Phase::Setup => calls.extend(setup(tables, rng)),
+            Phase::Setup => calls.extend(setup(tables, self.is_autoscaled, rng)),
             Phase::Random { .. } => {}
             Phase::Repair => calls.extend(repairs(world, tables, self.number)),
             Phase::Cleanup => {
@@ -209,7 +211,7 @@ impl Operator {
     }
 }
 
-fn setup(tables: &Tables, rng: &mut StdRng) -> Vec<Call> {
+fn setup(tables: &Tables, is_autoscaled: bool, rng: &mut StdRng) -> Vec<Call> {
     fn lacks<T: Object>(tables: &Tables, name: &str) -> bool {
         tables.find_one::<T>(By::Name(name.into())).is_none()
     }
@@ -219,7 +221,15 @@ fn setup(tables: &Tables, rng: &mut StdRng) -> Vec<Call> {
     if lacks::<Network>(tables, specs::NETWORK) {
         calls.push(Call::new("create a network", Request::CreateNetwork(specs::NETWORK)));
     }
-    if calls.is_empty() {
+    if is_autoscaled {
+        let create = || {
+            Call::new(
+                "create the autoscaled service",
+                Request::CreateService(Box::new(specs::autoscaled())),
+            )
+        };
+        calls.extend(lacks::<Service>(tables, crate::world::load::SERVICE).then(create));
+    } else if calls.is_empty() {
         let services = FIRST_SERVICES.into_iter().filter(|name| lacks::<Service>(tables, name));
         calls.extend(services.map(|name| workload::create(name, tables, rng)));
     }

@@ -93,6 +93,14 @@ pub fn random_service(name: &str, tables: &Tables, rng: &mut StdRng) -> ServiceS
     spec
 }
 
+/// A service whose tasks should use one CPU each.
+pub fn autoscaled() -> ServiceSpec {
+    let mut spec = service(crate::world::load::SERVICE, replicated(1), WORKING_SCRIPTS[1]);
+    set_label(&mut spec, labels::AUTOSCALE_MAX, "20");
+    set_label(&mut spec, labels::AUTOSCALE_CPU, "1");
+    spec
+}
+
 /// Turns some of the features on that labels control.
 fn choose_labels(spec: &mut ServiceSpec, rng: &mut StdRng) {
     let is_job = matches!(spec.mode, Some(Mode::ReplicatedJob(_)));

@@ -6,6 +6,7 @@
 pub mod daemon;
 pub mod disk;
 mod host;
+pub mod load;
 pub mod network;
 mod sockets;
 pub mod worker;
@@ -106,10 +107,14 @@ impl World {
     pub fn new(plan: &Plan) -> World {
         let network = Arc::new(Mutex::new(Network::new(plan.latency, plan.rng("network"))));
         let daemons = plan.managers + plan.spare_daemons;
+        let load = plan.is_autoscaled.then(load::Load::default);
         let machine = |id| {
             let (name, program) = match id < daemons {
                 true => (format!("daemon-{}", id + 1), Program::Daemon(None)),
-                false => (format!("worker-{}", id + 1), Program::Worker(WorkerProcess::default())),
+                false => (
+                    format!("worker-{}", id + 1),
+                    Program::Worker(WorkerProcess::new(load.clone())),
+                ),
             };
             let rng = plan.rng(&name);
             Machine {

@@ -11,15 +11,23 @@ use skep_host::net::Listener;
 use skep_objects::node::GOSSIP_PORT;
 use skep_proto::swarmkit::NodeDescription;
 
-use super::{daemon::manager_addr, host::Host, network::ip};
+use super::{daemon::manager_addr, host::Host, load::Load, network::ip};
 
 /// The memory of each worker.
 pub const MEMORY_BYTES: i64 = 4 << 30;
 
-#[derive(Clone, Default)]
-pub struct WorkerProcess(Arc<OnceLock<Fleet>>);
+#[derive(Clone)]
+pub struct WorkerProcess {
+    fleet: Arc<OnceLock<Fleet>>,
+    load: Option<Load>,
+}
 
 impl WorkerProcess {
+    /// With a load, it also reports usage.
+    pub fn new(load: Option<Load>) -> WorkerProcess {
+        WorkerProcess { fleet: Arc::default(), load }
+    }
+
     /// Joins the swarm of the first machine, before any fault.
     pub fn join(
         &self,
@@ -33,9 +41,13 @@ impl WorkerProcess {
             describe,
             ..FleetOptions::new(vec![manager_addr(0)], token)
         };
-        let (fleet, gossip) = (self.0.clone(), (ip(host.id), GOSSIP_PORT).into());
+        let (WorkerProcess { fleet, load }, gossip) =
+            (self.clone(), (ip(host.id), GOSSIP_PORT).into());
         async move {
             let joined = Fleet::join(options, 1).await.map_err(|error| error.to_string())?;
+            if let Some((load, worker)) = load.zip(joined.workers().first()) {
+                tokio::spawn(load.report(worker));
+            }
             let _ = fleet.set(joined);
             // The leader probes this port of a silent engine.
             let gossip = Listener::bind(gossip).await.map_err(|error| error.to_string())?;
@@ -46,7 +58,7 @@ impl WorkerProcess {
 
     /// The worker, once it has joined.
     pub fn get(&self) -> Option<&Worker> {
-        self.0.get()?.workers().first()
+        self.fleet.get()?.workers().first()
     }
 }
 

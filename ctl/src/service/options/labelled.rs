@@ -32,6 +32,24 @@ pub struct LabelledOptions {
     #[arg(long, help_heading = "Canaries", value_name = "NUMBER", allow_negative_numbers = true)]
     canary_max: Option<String>,
 
+    /// Fewest replicas [default: 1]
+    #[arg(long, help_heading = "Autoscaling", value_name = "NUMBER")]
+    autoscale_min: Option<String>,
+    /// Most replicas; turns autoscaling on, and '' off
+    #[arg(long, help_heading = "Autoscaling", value_name = "NUMBER")]
+    autoscale_max: Option<String>,
+    /// CPU that each task should use: a share of its reservation such as 70%, or CPUs such as 0.5
+    #[arg(long, help_heading = "Autoscaling", value_name = "SHARE|CPUS")]
+    autoscale_cpu: Option<String>,
+    /// Prometheus query for the load of the whole service
+    #[arg(long, help_heading = "Autoscaling", value_name = "QUERY")]
+    autoscale_query: Option<String>,
+    /// Part of the query's result that each task should take
+    #[arg(long, help_heading = "Autoscaling", value_name = "NUMBER")]
+    autoscale_target: Option<String>,
+    /// Time for which the load must be low before tasks are removed [default: 5m]
+    #[arg(long, help_heading = "Autoscaling", value_name = "DURATION")]
+    autoscale_down_after: Option<String>,
     /// Run the job on this schedule, such as '0 3 * * *', and not when it is created or updated
     #[arg(long, help_heading = "Schedule", value_name = "SCHEDULE")]
     cron: Option<String>,
@@ -64,6 +82,12 @@ impl LabelledOptions {
             (labels::CANARY_QUERY, &self.canary_query),
             (labels::CANARY_MIN, &self.canary_min),
             (labels::CANARY_MAX, &self.canary_max),
+            (labels::AUTOSCALE_MIN, &self.autoscale_min),
+            (labels::AUTOSCALE_MAX, &self.autoscale_max),
+            (labels::AUTOSCALE_CPU, &self.autoscale_cpu),
+            (labels::AUTOSCALE_QUERY, &self.autoscale_query),
+            (labels::AUTOSCALE_TARGET, &self.autoscale_target),
+            (labels::AUTOSCALE_DOWN_AFTER, &self.autoscale_down_after),
             (labels::CRON, &self.cron),
             (labels::CRON_TIME_ZONE, &self.cron_time_zone),
             (labels::CRON_OVERLAP, &self.cron_overlap),

@@ -27,7 +27,7 @@ use super::world::{
 };
 
 /// The weakest role for each method, written apart from the product's table. All others are for administrators.
-const WEAKEST: [(Role, &str); 5] = [
+const WEAKEST: [(Role, &str); 6] = [
     (
         Role::Discovery,
         "GetNode ListNodes GetTask ListTasks GetService ListServices ListServiceStatuses GetNetwork ListNetworks GetCluster \
@@ -36,9 +36,10 @@ const WEAKEST: [(Role, &str); 5] = [
     (
         Role::Viewer,
         "GetSecret ListSecrets GetConfig ListConfigs ListResources WaitDeployment Diagnose ListMoves Usage GetRaftStatus Explain \
-        WatchSummaries GetPolicy ListRevisions ListRuns",
+        WatchSummaries GetPolicy ListRevisions ListRuns ListContainers GetUsage GetUsageHistory",
     ),
-    (Role::LogReader, "SubscribeLogs"),
+    (Role::LogReader, "SubscribeLogs GetStream"),
+    (Role::Debugger, "Exec Copy Forward"),
     (
         Role::Operator,
         "RemoveTask UpdateService CancelDeployments Rebalance CancelRebalance PromoteCanaries AbortCanaries RestoreRevision StartRun",
@@ -50,7 +51,7 @@ const WEAKEST: [(Role, &str); 5] = [
     ),
 ];
 
-const FOR_NODES: &str = "Dispatcher LogBroker NodeCA Raft RaftMembership ResourceAllocator FormerMembers Pairing RaftStream Sessions";
+const FOR_NODES: &str = "Dispatcher LogBroker NodeCA Raft RaftMembership ResourceAllocator FormerMembers NodeLinks Pairing RaftStream Sessions";
 const FOR_ANYBODY: &str = "GetSignInOptions GetSignInUrl SignIn";
 const FOR_EVERY_USER: &str = "RecordSignIn SignOut GetIdentity";
 
@@ -60,8 +61,8 @@ const FILTERED: &str = "ListMoves Usage";
 /// Some of what the paired engine would answer.
 const ENGINE_ROUTES: [(&str, &str); 5] = [
     ("GET", "/containers/json"),
-    ("GET", "/containers/any/archive"),
-    ("POST", "/containers/any/exec"),
+    ("GET", "/containers/any/export"),
+    ("POST", "/containers/any/kill"),
     ("GET", "/volumes"),
     ("PUT", "/services"),
 ];
@@ -80,7 +81,12 @@ struct Caller {
 
 impl Caller {
     fn has(&self, weakest: Role) -> bool {
-        self.is_valid && self.role.is_some_and(|role| role >= weakest)
+        let includes = |role| match (role, weakest) {
+            (Role::Debugger, _) => weakest <= Role::LogReader || weakest == Role::Debugger,
+            (_, Role::Debugger) => role == Role::Admin,
+            _ => role >= weakest,
+        };
+        self.is_valid && self.role.is_some_and(includes)
     }
 }
 
@@ -195,6 +201,23 @@ async fn messages(
             .encode_to_vec()
             .into();
             (vec![skep::DeploymentRequestPart { data }.encode_to_vec(), Vec::new()], true)
+        }
+        name @ ("Exec" | "Copy" | "Forward" | "GetStream") => {
+            use skep::ContainerOperation::{CreateExec, Forward, Logs, PutArchive};
+            let operations = [("Exec", CreateExec), ("Copy", PutArchive), ("Forward", Forward)];
+            let operation = operations
+                .into_iter()
+                .find(|(own, _)| *own == name)
+                .map_or(Logs, |(_, operation)| operation);
+            let call = skep::container_frame::Kind::Call(skep::ContainerCall::new(
+                &objects.task,
+                operation,
+            ));
+            (vec![skep::ContainerFrame::from(call).encode_to_vec()], true)
+        }
+        "ListContainers" => {
+            let subject = Some(skep::list_containers_request::Subject::Task(objects.task.clone()));
+            (vec![skep::ListContainersRequest { subject }.encode_to_vec()], false)
         }
         "UpdateService" => {
             let service_id = objects.service.clone();

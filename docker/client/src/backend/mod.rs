@@ -9,7 +9,10 @@ use std::{error::Error, fmt, sync::Arc, time::Duration};
 
 use http::{Request, Response};
 use skep_proto::{
-    skep::{daemon_client::DaemonClient, networks_client::NetworksClient},
+    skep::{
+        containers_client::ContainersClient, daemon_client::DaemonClient,
+        networks_client::NetworksClient,
+    },
     swarmkit::{
         control_client::ControlClient, control_server::Control, logs_client::LogsClient,
         watch_client::WatchClient,
@@ -123,6 +126,11 @@ impl Backend {
     /// The daemon's lifecycle. Its calls have no deadline, because a join may take long.
     pub fn daemon(&self) -> DaemonClient<Services> {
         DaemonClient::new(self.services.clone())
+    }
+
+    /// The containers of tasks.
+    pub fn containers(&self) -> ContainersClient<Services> {
+        ContainersClient::new(self.services.clone()).max_decoding_message_size(usize::MAX)
     }
 
     /// Logs of tasks.

@@ -26,7 +26,7 @@ use self::window::Window;
 use crate::backend::Backend;
 
 /// The kinds of objects that can be watched.
-pub const KINDS: [&str; 11] = [
+pub const KINDS: [&str; 12] = [
     "node",
     "service",
     "network",
@@ -38,6 +38,7 @@ pub const KINDS: [&str; 11] = [
     "volume",
     records::REVISION,
     records::RUN,
+    records::AUTOSCALE,
 ];
 
 /// Creations, updates and removals, as the bits of one number.

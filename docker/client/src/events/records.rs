@@ -1,9 +1,10 @@
-//! Events of Skep's own objects: the revisions of services, and the runs of scheduled jobs. Their ID is that of the service.
+//! Events of Skep's own objects: the revisions of services, the runs of scheduled jobs, and the decisions of the autoscaler.
+//! Their ID is that of the service.
 
 use std::collections::BTreeMap;
 
 use skep_proto::{
-    skep::{JobRun, JobSchedule, ServiceRevision},
+    skep::{Autoscaling, JobRun, JobSchedule, ServiceRevision},
     swarmkit::{
         Object, Resource, SelectBy, WatchActionKind, object::Object as Of, select_by::By,
         watch_message::Event,
@@ -15,12 +16,14 @@ use super::ObjectEvent;
 
 pub const REVISION: &str = "revision";
 pub const RUN: &str = "run";
+pub const AUTOSCALE: &str = "autoscale";
 
 /// Selects the resources that have events of this kind; `None` for SwarmKit's kinds.
 pub fn filter(kind: &str) -> Option<SelectBy> {
     let prefix = match kind {
         REVISION => name::<ServiceRevision>(&[""; 0]),
         RUN => name::<JobSchedule>(&[""; 0]),
+        AUTOSCALE => name::<Autoscaling>(&[""; 0]),
         _ => return None,
     };
     Some(SelectBy { by: Some(By::NamePrefix(prefix)) })
@@ -44,6 +47,17 @@ pub fn events(event: &Event) -> Vec<ObjectEvent> {
             at,
         }];
     }
+    if let Ok(record) = decode::<Autoscaling>(new) {
+        let old = resource(event.old_object.as_ref()).and_then(|old| decode(old).ok());
+        let (action, attributes) = autoscale_change(&old.unwrap_or_default(), &record);
+        return vec![ObjectEvent {
+            kind: AUTOSCALE,
+            action,
+            id: record.service_id,
+            attributes,
+            at,
+        }];
+    }
     let Ok(JobSchedule { service_id, runs, .. }) = decode(new) else { return Vec::new() };
     let old = resource(event.old_object.as_ref())
         .and_then(|old| decode::<JobSchedule>(old).ok())
@@ -53,6 +67,24 @@ pub fn events(event: &Event) -> Vec<ObjectEvent> {
         ObjectEvent { kind: RUN, action, id: service_id.clone(), attributes: attributes(run), at }
     };
     runs.iter().filter(|run| !old.runs.contains(run)).map(event).collect()
+}
+
+fn autoscale_change(
+    old: &Autoscaling,
+    new: &Autoscaling,
+) -> (&'static str, BTreeMap<String, String>) {
+    match new.decisions.last().filter(|last| old.decisions.last() != Some(last)) {
+        Some(decision) => {
+            let values = [
+                ("replicas.old", decision.from.to_string()),
+                ("replicas.new", decision.to.to_string()),
+                ("reason", decision.reason.clone()),
+            ];
+            ("scale", values.map(|(name, value)| (name.to_owned(), value)).into())
+        }
+        None if new.hold.is_empty() => ("resume", BTreeMap::new()),
+        None => ("hold", [("reason".to_owned(), new.hold.clone())].into()),
+    }
 }
 
 fn resource(object: Option<&Object>) -> Option<&Resource> {

@@ -1,11 +1,13 @@
 //! Connections that carry raw bytes after the response head, as for `docker exec` and `docker attach`.
 
-use std::{io, time::Duration};
+use std::{future::pending, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{header::CONTENT_LENGTH, response::Parts};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use skep_client::containers::{FrameReceiver, FrameSender};
 use tokio::{
     io::{AsyncWriteExt as _, copy_bidirectional},
     time::sleep,
@@ -17,9 +19,14 @@ use super::stream::ClientStream;
 /// docker-py loses output that arrives together with the response head.
 const OUTPUT_DELAY: Duration = Duration::from_millis(10);
 
-/// A response extension: the engine's side of a hijacked connection.
+/// A response extension: the other side of a hijacked connection.
 #[derive(Clone)]
-pub struct Hijacked(pub OnUpgrade);
+pub enum Hijacked {
+    /// The paired engine.
+    Engine(OnUpgrade),
+    /// The container of a task, through its node.
+    Container(Arc<Mutex<Option<(FrameSender, FrameReceiver)>>>),
+}
 
 impl Hijacked {
     /// Sends the response head, then copies in both directions. `input` is what was read beyond the request.
@@ -27,15 +34,39 @@ impl Hijacked {
         client.unread(&input);
         let head = encode(&head);
         let copied = async {
-            let mut engine = TokioIo::new(self.0.await.map_err(io::Error::other)?);
             client.write_all(&head).await?;
             client.flush().await?;
             sleep(OUTPUT_DELAY).await;
-            copy_bidirectional(&mut client, &mut engine).await
+            match self {
+                Hijacked::Engine(upgrade) => {
+                    let mut engine = TokioIo::new(upgrade.await.map_err(io::Error::other)?);
+                    copy_bidirectional(&mut client, &mut engine).await.map(drop)
+                }
+                Hijacked::Container(call) => {
+                    let call = call.lock().take();
+                    copy_frames(call.ok_or(io::ErrorKind::NotConnected)?, client).await
+                }
+            }
         };
         if let Err(error) = copied.await {
             debug!(%error, "a hijacked connection broke");
         }
+    }
+}
+
+/// Ends with the output, or when the client is gone.
+async fn copy_frames(
+    (sender, mut receiver): (FrameSender, FrameReceiver),
+    client: ClientStream,
+) -> io::Result<()> {
+    let input = async {
+        sender.copy_from(client.clone()).await?;
+        pending().await
+    };
+    tokio::select! {
+        copied = receiver.copy_to(client.clone()) => copied.map_err(io::Error::other),
+        failed = input => failed,
+        () = client.closed() => Ok(()),
     }
 }
 

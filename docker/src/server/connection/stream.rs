@@ -85,11 +85,20 @@ impl ClientStream {
         }
     }
 
-    fn is_closed_or_idle(&self, cx: &mut Context<'_>) -> bool {
-        let mut inner = self.0.lock();
+    /// Resolves when the client has closed both directions, where that can be seen.
+    pub async fn closed(&self) {
+        while !poll_fn(|cx| Poll::Ready(self.is_closed(cx))).await {
+            sleep(CLOSE_CHECK_INTERVAL).await;
+        }
+    }
+
+    fn is_closed(&self, cx: &mut Context<'_>) -> bool {
         // On a unix socket even an empty write fails once the peer has closed both directions.
-        matches!(Pin::new(&mut inner.io).poll_write(cx, &[]), Poll::Ready(Err(_)))
-            || inner.last_write.elapsed() >= HALF_CLOSED_IDLE_TIMEOUT
+        matches!(Pin::new(&mut self.0.lock().io).poll_write(cx, &[]), Poll::Ready(Err(_)))
+    }
+
+    fn is_closed_or_idle(&self, cx: &mut Context<'_>) -> bool {
+        self.is_closed(cx) || self.0.lock().last_write.elapsed() >= HALF_CLOSED_IDLE_TIMEOUT
     }
 }
 

@@ -9,7 +9,7 @@ use http::Extensions;
 use prost::Message;
 use skep_proto::{
     roles::Permission,
-    skep::{DeploymentRequest, DeploymentRequestPart},
+    skep::{ContainerFrame, DeploymentRequest, DeploymentRequestPart},
 };
 use skep_store::Tables;
 use tonic::Status;
@@ -108,11 +108,13 @@ pub struct Rule {
     pub decode: Option<Decode>,
     /// `None` if the replies have nothing that the check of the request does not cover.
     pub filter: Option<Filter>,
+    /// Whether only the first message of the request is decoded. The others are data, which may never end.
+    pub decodes_only_first: bool,
 }
 
 impl Rule {
     const fn new(need: Need) -> Rule {
-        Rule { need, decode: None, filter: None }
+        Rule { need, decode: None, filter: None, decodes_only_first: false }
     }
 
     /// The rule for this path.
@@ -126,6 +128,11 @@ impl Rule {
 
     fn checks<Q: Request + Targeted + Message + Default + 'static>(self) -> Rule {
         Rule { decode: Some(|messages| only::<Q>(messages).map(Decoded::checked)), ..self }
+    }
+
+    /// The request is a call to a container.
+    fn checks_call(self) -> Rule {
+        Rule { decodes_only_first: true, ..self.checks::<ContainerFrame>() }
     }
 
     /// The request is a deployment in parts, which end with an empty one.

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::LazyLock};
 
 use skep_proto::{
-    roles::Permission::{self, Administer, Deploy, Discover, Logs, Operate, View},
+    roles::Permission::{self, Administer, Deploy, Discover, Exec, Logs, Operate, View},
     skep, swarmkit,
 };
 
@@ -97,6 +97,13 @@ rules! {
     "skep.v1.Backups" {
         CreateBackup => admin();
     }
+    "skep.v1.Containers" {
+        ListContainers => needs(View).filters::<skep::ListContainersResponse>();
+        Exec => needs(Exec).checks_call();
+        Copy => needs(Exec).checks_call();
+        Forward => needs(Exec).checks_call();
+        GetStream => needs(View).checks_call();
+    }
     "skep.v1.Daemon" {
         GetStatus => needs(Discover);
         Init => admin();
@@ -138,6 +145,10 @@ rules! {
     "skep.v1.Scheduling" {
         Explain => needs(View).checks::<skep::ExplainRequest>().filters::<skep::ExplainResponse>();
         Plan => needs(Deploy).checks::<skep::PlanRequest>().filters::<skep::PlanResponse>();
+    }
+    "skep.v1.Stats" {
+        GetUsage => needs(View).checks::<skep::GetUsageRequest>().filters::<skep::GetUsageResponse>();
+        GetUsageHistory => needs(View).checks::<skep::GetUsageHistoryRequest>();
     }
     "skep.v1.Summaries" {
         WatchSummaries => needs(View).filters::<skep::WatchSummariesResponse>();

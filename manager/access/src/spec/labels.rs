@@ -1,7 +1,7 @@
 //! Labels that Skep, Docker or a proxy act on.
 
 use skep_objects::{
-    labels::{ALL, API_ROLE, CANARY_QUERY, STACK},
+    labels::{ALL, API_ROLE, AUTOSCALE_QUERY, CANARY_QUERY, STACK},
     quote::bare,
 };
 use skep_proto::swarmkit::{Annotations, ServiceSpec};
@@ -30,7 +30,11 @@ impl Checker<'_> {
             never(key == STACK && value != self.stack, "the label of another stack")?;
             never(is_reserved(key) && !ALL.contains(&key.as_str()), &what)?;
             self.needs_feature(key == API_ROLE, Feature::Discovery, &what)?;
-            self.needs_feature(key == CANARY_QUERY, Feature::Queries, &what)?;
+            self.needs_feature(
+                key == CANARY_QUERY || key == AUTOSCALE_QUERY,
+                Feature::Queries,
+                &what,
+            )?;
             if !self.has(Feature::ProxyLabels) {
                 self.proxy_label(key, value)?;
             }

@@ -1,6 +1,6 @@
 //! How many tasks a service has, how large they are, and where they run.
 
-use skep_objects::quote::bare;
+use skep_objects::{autoscale::AutoscalePolicy, quote::bare};
 use skep_proto::{
     role_constraint::required_role,
     swarmkit::{NodeRole, ServiceSpec, TaskSpec, service_spec::Mode},
@@ -24,7 +24,8 @@ pub(crate) fn replicas(spec: &ServiceSpec) -> u64 {
 
 impl Checker<'_> {
     pub(super) fn replicas(&self, spec: &ServiceSpec) -> Checked {
-        match (replicas(spec), self.policy.replicas_max()) {
+        let autoscaled = AutoscalePolicy::of(spec).ok().flatten().map_or(0, |policy| policy.max);
+        match (replicas(spec).max(autoscaled), self.policy.replicas_max()) {
             (count, max) if count <= max => Ok(()),
             (count, max) => self.lacks(
                 format!("more than {max} replicas are not allowed"),

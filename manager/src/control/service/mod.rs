@@ -112,9 +112,11 @@ fn new_service(
     spec: &ServiceSpec,
     now: Timestamp,
 ) -> Result<Service, ControlError> {
+    let mut spec = spec.clone();
+    skep_objects::autoscale::keep_replicas(&mut spec, None);
     let mut service = Service {
         id,
-        spec: Some(spec.clone()),
+        spec: Some(spec),
         spec_version: Some(Version::default()),
         ..Default::default()
     };

@@ -3,7 +3,7 @@
 use std::{mem, sync::Arc};
 
 use skep_allocator::with_static_ports;
-use skep_objects::{service::is_job_spec, sticky};
+use skep_objects::{autoscale, service::is_job_spec, sticky};
 use skep_orchestrator::{
     canary::{self, PortsChange},
     record_new_spec,
@@ -136,8 +136,10 @@ fn allowed(own: &ServiceSpec, given: &ServiceSpec) -> Result<(), ControlError> {
 /// spec from older ones.
 pub(super) fn advanced(old: &Service, spec: &ServiceSpec) -> Result<Service, ControlError> {
     allowed(&old.spec.clone().unwrap_or_default(), spec)?;
+    let mut spec = spec.clone();
+    autoscale::keep_replicas(&mut spec, old.spec.as_ref().and_then(autoscale::replicas));
     Ok(Service {
-        spec: Some(spec.clone()),
+        spec: Some(spec),
         spec_version: Some(seen_version(old)),
         previous_spec: old.spec.clone(),
         previous_spec_version: old.spec_version,
@@ -166,6 +168,9 @@ fn roll_back(service: &mut Service, now: Timestamp) -> Result<(), ControlError> 
     mem::swap(&mut service.spec, &mut service.previous_spec);
     mem::swap(&mut service.spec_version, &mut service.previous_spec_version);
     keep_sticky(service);
+    if let (Some(left), Some(restored)) = (&service.previous_spec, &mut service.spec) {
+        autoscale::keep_replicas(restored, autoscale::replicas(left));
+    }
     // A job has no rolling update that could end this state. It just runs again.
     let is_job = service.spec.as_ref().is_some_and(is_job_spec);
     service.update_status = (!is_job).then(|| UpdateStatus {

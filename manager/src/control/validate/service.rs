@@ -56,6 +56,7 @@ fn labels(spec: &ServiceSpec) -> Checked {
         drain_delay(spec).err(),
         progress_deadline(spec).err(),
         CanaryPolicy::of(spec).err(),
+        skep_objects::autoscale::AutoscalePolicy::of(spec).err(),
         skep_cron::Policy::of_job(spec).err(),
     ];
     match wrong.chain(others.into_iter().flatten()).next() {

@@ -42,6 +42,8 @@ pub struct World {
     pub clock: Clock,
     /// What every Prometheus query returns.
     pub metric: Arc<Mutex<Vec<f64>>>,
+    /// What nodes say about the usage of their tasks.
+    pub reports: skep_usage::Reports,
     /// How many tasks of each service were started.
     starts: Arc<Mutex<BTreeMap<String, usize>>>,
     loops: JoinSet<()>,
@@ -70,6 +72,7 @@ impl World {
             deployer,
             clock,
             metric,
+            reports: Default::default(),
             starts,
             loops: JoinSet::new(),
             leaders: 0,
@@ -95,6 +98,12 @@ impl World {
         ));
         loops.spawn(skep_allocator::run(store(), allocator));
         loops.spawn(skep_scheduler::run(store(), clock()));
+        loops.spawn(skep_usage::autoscale::run(
+            store(),
+            self.reports.clone(),
+            query.clone(),
+            clock(),
+        ));
         loops.spawn(skep_orchestrator::supervise_updates(store(), query));
         loops.spawn(skep_orchestrator::remove_obsolete_records(store()));
         loops.spawn(skep_cron::run(store(), clock()));

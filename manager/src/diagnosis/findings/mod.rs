@@ -9,6 +9,7 @@ mod failures;
 mod machines;
 mod managers;
 mod networks;
+mod node_disks;
 mod nodes;
 mod pairs;
 mod rollouts;
@@ -35,6 +36,8 @@ pub struct Facts<'a> {
     pub managers: &'a [DiagnosisManager],
     /// The objects of the swarm, as far as the manager that is asked knows them.
     pub tables: Option<&'a Tables>,
+    /// What the nodes have reported to that manager.
+    pub samples: Option<&'a skep_usage::Samples>,
 }
 
 type Check = fn(&Facts<'_>) -> Vec<Finding>;
@@ -55,6 +58,7 @@ const CHECKS: &[Check] = &[
     machines::open_files,
     machines::memory,
     nodes::nodes,
+    node_disks::disks,
     pairs::engines,
     pairs::daemons,
     pairs::placed_as_workers,
@@ -66,6 +70,7 @@ const CHECKS: &[Check] = &[
     workloads::sticky_slots,
     workloads::canaries,
     workloads::scheduled_jobs,
+    workloads::autoscaling,
     workloads::specs,
     socket_mounts::sockets,
 ];

@@ -28,7 +28,7 @@ fn now() -> SystemTime {
 }
 
 pub fn facts(managers: &[DiagnosisManager]) -> Facts<'_> {
-    Facts { now: now(), managers, tables: None }
+    Facts { now: now(), managers, tables: None, samples: None }
 }
 
 pub fn id(name: &str) -> String {

@@ -90,6 +90,16 @@ pub fn scheduled_jobs(facts: &Facts<'_>) -> Vec<Finding> {
     })
 }
 
+/// Autoscaled services without data.
+pub fn autoscaling(facts: &Facts<'_>) -> Vec<Finding> {
+    of_services(facts, |tables, service| {
+        let what =
+            format!("service {} is not autoscaled for lack of data", names::service(service));
+        notes::autoscale_hold(tables, service)
+            .map(|why| Finding::new("autoscale-hold", Severity::Warning, what, capitalized(&why)))
+    })
+}
+
 /// Labels without effect, local data that may be left behind, and two writers on one volume.
 pub fn specs(facts: &Facts<'_>) -> Vec<Finding> {
     let obeys_cronjobs = is_on(facts.cluster(), SWARM_CRONJOB_LABEL);

@@ -155,7 +155,11 @@ impl Frontend {
         tokio::spawn(stop.clone().run_until_cancelled_owned(gossip));
 
         let admin = RaftAdminService::new(raft.clone(), store.clone(), pool.clone());
-        let services = LeaderServices::new(&store, &group, &security, &clock, &random);
+        let services = LeaderServices::new(&store, &group, &security, &clock, &random, &stop);
+        let history = skep_usage::History::default();
+        let recording =
+            history.clone().record(store.clone(), services.reports.clone(), clock.clone());
+        tokio::spawn(stop.clone().run_until_cancelled_owned(recording));
         let backups = BackupSource::new(raft.clone(), store.clone(), clock.clone());
         let audit = AuditLog::new(&self.reporter.state_dir, clock.clone());
         let access =
@@ -177,7 +181,7 @@ impl Frontend {
             services::remote(&context, &access, &raft_services, &admin, &diagnosis, former);
         self.services.complete(remote);
         let backup_service = BackupService::new(backups.clone());
-        let local = services::local(&context, &access, &admin, &diagnosis, backup_service);
+        let local = services::local(&context, &access, &admin, &diagnosis, backup_service, history);
         let local = Gateway::local(self.gateway, local).until(stop.clone());
         let own_calls = skep_relay::Gateway::new(local.clone());
         tokio::spawn(run_relay(self.relay, raft.clone(), context.group.clone(), own_calls));

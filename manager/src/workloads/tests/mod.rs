@@ -1,5 +1,6 @@
 //! The features with the real store and control loops, in virtual time.
 
+mod autoscaling;
 mod canaries;
 mod cron;
 mod draining;

@@ -3,12 +3,15 @@
 mod auto_engine;
 mod canary;
 mod curl;
+mod debugging;
 mod draining;
 mod machine;
 mod new_swarm;
 mod pairs;
+mod shell;
 mod shop;
 mod shop_takeover;
 mod sockets;
 mod sticky;
+mod usage;
 mod users;

@@ -94,7 +94,7 @@ async fn docker_deploys_as_a_user_and_traefik_only_discovers() {
     for line in [
         "ps".to_owned(),
         format!("run --rm {IMAGE} true"),
-        format!("exec {site} true"),
+        format!("kill {site}"),
         "swarm unlock-key".to_owned(),
     ] {
         assert!(

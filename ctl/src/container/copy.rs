@@ -1,0 +1,316 @@
+//! `skep cp`. Source and target have the meaning that they have for `docker cp`.
+
+use std::{
+    io::{self, BufWriter, Read, Write},
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use bytes::{Buf as _, Bytes};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+use skep_client::{
+    backend::Backend,
+    containers::{self, CHUNK_BYTES, FrameSender},
+};
+use skep_proto::skep::{
+    ContainerCall, ContainerOperation as Operation, TaskContainer, container_frame::Kind,
+};
+use tokio::{sync::mpsc, task::spawn_blocking};
+use tonic::{Code, Status};
+
+use super::{archive, broken, described, find};
+use crate::{
+    console::{Stream, interrupted},
+    errors::{Failure, one_line},
+    output::bytes,
+    session::Session,
+};
+
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+/// Pieces of an archive that wait to be unpacked.
+const QUEUED_MAX: usize = 16;
+/// The bit for a folder in the engine's file modes.
+const MODE_FOLDER: u64 = 1 << 31;
+
+/// Copy files or folders between this machine and the container of a task
+///
+/// A source that ends with /. stands for the contents of a folder. In place of the local path, - is a tar archive on standard
+/// input or output.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  skep cp shop_db:/backups/today.sql .
+  skep cp ./site/. web.2:/usr/share/nginx/html")]
+pub struct Copy {
+    /// Show no progress
+    #[arg(short, long)]
+    quiet: bool,
+    /// Local path, or SERVICE:PATH, SERVICE.SLOT:PATH or TASK:PATH
+    source: String,
+    /// The same; exactly one of the two is in a container
+    target: String,
+}
+
+/// The task and the path, if the text names a container. A local path with a colon begins with `/` or `.`.
+fn in_container(text: &str) -> Option<(&str, &str)> {
+    text.split_once(':')
+        .filter(|(task, _)| !task.is_empty() && !task.starts_with('.') && !task.contains('/'))
+}
+
+/// The name that a copy gets within a folder; `None` for a path that stands for contents.
+fn own_name(path: &str) -> Option<&str> {
+    path.trim_end_matches('/').rsplit('/').next().filter(|name| !["", ".", ".."].contains(name))
+}
+
+impl Copy {
+    /// Copies, and shows on a terminal how much has been sent.
+    pub async fn run(self, session: Session) -> Result<(), Failure> {
+        let (subject, path, is_upload) =
+            match (in_container(&self.source), in_container(&self.target)) {
+                (Some((subject, path)), None) if !path.is_empty() => (subject, path, false),
+                (None, Some((subject, path))) if !path.is_empty() => (subject, path, true),
+                _ => return Err(Failure::Usage(
+                    "write one local path and one SERVICE:PATH, as in: skep cp web:/etc/hosts ."
+                        .into(),
+                )),
+            };
+        let (container, count) = find(&session.connection, subject).await?;
+        if count > 1 && is_upload {
+            eprintln!(
+                "Warning: this copies only to {}, one of {count} tasks",
+                described(&container)
+            );
+        }
+        let transfer =
+            Transfer { backend: session.connection.backend(), container, copied: Arc::default() };
+        let shows_progress = !self.quiet && Stream::Err.is_terminal();
+        let copying = async {
+            if is_upload {
+                transfer.upload(&self.source, path).await
+            } else {
+                transfer.download(path, &self.target).await
+            }
+        };
+        let progress = async {
+            loop {
+                tokio::time::sleep(PROGRESS_INTERVAL).await;
+                eprint!("\r\x1b[KCopying: {}", bytes(transfer.copied.load(Relaxed)));
+            }
+        };
+        let outcome = tokio::select! {
+            outcome = copying => outcome,
+            never = progress, if shows_progress => never,
+        };
+        if shows_progress {
+            eprint!("\r\x1b[K");
+            if outcome.is_ok() {
+                let direction = if is_upload { "to" } else { "from" };
+                eprintln!(
+                    "Copied {} {direction} {}",
+                    bytes(transfer.copied.load(Relaxed)),
+                    described(&transfer.container)
+                );
+            }
+        }
+        outcome
+    }
+}
+
+struct Transfer {
+    backend: Backend,
+    container: TaskContainer,
+    /// Bytes of the archive.
+    copied: Arc<AtomicU64>,
+}
+
+impl Transfer {
+    async fn download(&self, path: &str, local: &str) -> Result<(), Failure> {
+        let failed =
+            |status| broken(format!("copy {path} from {}", described(&self.container)), status);
+        let (_sender, mut receiver) =
+            containers::open(&self.backend, self.call(Operation::GetArchive, path))
+                .await
+                .map_err(failed)?;
+        receiver.success().await.map_err(failed)?;
+        let root = own_name(path).map(PathBuf::from);
+        let target =
+            (local != "-").then(|| local_target(local, root.as_deref(), path)).transpose()?;
+        let (pieces, queue) = mpsc::channel(QUEUED_MAX);
+        let unpacking = spawn_blocking(move || {
+            let mut archive = Download { queue, piece: Some(Bytes::new()) };
+            match target {
+                Some(target) => {
+                    archive::unpack(archive, root.as_deref().map(Path::as_os_str), &target)
+                }
+                None => {
+                    io::copy(&mut archive, &mut io::stdout()).and_then(|_| io::stdout().flush())
+                }
+            }
+        });
+        let receiving = async move {
+            loop {
+                let piece = receiver.data().await.map_err(failed)?;
+                self.copied
+                    .fetch_add(piece.as_ref().map_or(0, |piece| piece.len() as u64), Relaxed);
+                let is_end = piece.is_none();
+                if pieces.send(piece).await.is_err() || is_end {
+                    return Ok(());
+                }
+            }
+        };
+        let received = tokio::select! {
+            received = receiving => received,
+            () = interrupted() => Err(Failure::Invalid("interrupted; nothing was copied".into())),
+        };
+        // It removes what it has unpacked if the end is missing.
+        let unpacked = unpacking.await.map_err(io::Error::other).and_then(|unpacked| unpacked);
+        received?;
+        unpacked.map_err(|error| match local {
+            "-" => Failure::Output(error),
+            _ => Failure::Invalid(format!(
+                "cannot copy to {local}: {}",
+                one_line(&skep_ca::error_text::chain(&error))
+            )),
+        })
+    }
+
+    async fn upload(&self, local: &str, path: &str) -> Result<(), Failure> {
+        let failed =
+            |status| broken(format!("copy to {path} in {}", described(&self.container)), status);
+        let unreadable = |source| Failure::Input { what: local.to_owned(), source };
+        let is_folder =
+            local == "-" || std::fs::symlink_metadata(local).map_err(unreadable)?.is_dir();
+        let (path, existing) = self.resolve(path).await.map_err(failed)?;
+        let (folder, name) = match (existing, own_name(&path)) {
+            (Some(true), _) => (path.as_str(), own_name(local).unwrap_or(".")),
+            (None, Some(name)) if local != "-" && (is_folder || !path.ends_with('/')) => {
+                (parent(&path, name), name)
+            }
+            (Some(false), Some(name)) if !is_folder => (parent(&path, name), name),
+            _ => return Err(failed(Status::not_found("there is no such folder"))),
+        };
+        let mut call = self.call(Operation::PutArchive, folder);
+        call.query.push_str("&noOverwriteDirNonDir=true");
+        let (sender, mut receiver) = containers::open(&self.backend, call).await.map_err(failed)?;
+        let upload = Upload { sender: sender.clone(), copied: self.copied.clone() };
+        let (source, name) = (PathBuf::from(local), PathBuf::from(name));
+        let packing = spawn_blocking(move || {
+            let mut archive = BufWriter::with_capacity(CHUNK_BYTES, upload);
+            match source == Path::new("-") {
+                true => io::copy(&mut io::stdin(), &mut archive).and_then(|_| archive.flush())?,
+                false => archive::pack(&source, &name, &mut archive)?,
+            }
+            archive.get_ref().sender.blocking_send(Kind::End(true));
+            io::Result::Ok(())
+        });
+        // If the other side stops reading, its answer has the reason.
+        let packed = async {
+            packing.await.map_err(io::Error::other)?.or_else(|error| {
+                if error.kind() == io::ErrorKind::BrokenPipe { Ok(()) } else { Err(error) }
+            })
+        };
+        let (packed, stored) = (async { packed.await.map_err(unreadable) }, async {
+            receiver.success().await.map(drop).map_err(failed)
+        });
+        tokio::try_join!(packed, stored).map(drop)
+    }
+
+    /// The path after a link at its end, and whether that is a folder, if it exists.
+    async fn resolve(&self, path: &str) -> Result<(String, Option<bool>), Status> {
+        let mut found = self.stat(path).await?;
+        let link = found
+            .as_ref()
+            .and_then(|stat| stat["linkTarget"].as_str())
+            .filter(|link| !link.is_empty())
+            .map(str::to_owned);
+        if let Some(link) = &link {
+            found = self.stat(link).await?;
+        }
+        Ok((
+            link.unwrap_or_else(|| path.to_owned()),
+            found.map(|stat| stat["mode"].as_u64().unwrap_or(0) & MODE_FOLDER != 0),
+        ))
+    }
+
+    async fn stat(&self, path: &str) -> Result<Option<Value>, Status> {
+        let (_sender, mut receiver) =
+            containers::open(&self.backend, self.call(Operation::StatPath, path)).await?;
+        let head = receiver.head().await?;
+        let encoded = head.headers.get("x-docker-container-path-stat");
+        match encoded
+            .and_then(|encoded| serde_json::from_slice(&BASE64_STANDARD.decode(encoded).ok()?).ok())
+        {
+            None if head.status != 404 => Err(Status::new(
+                Code::InvalidArgument,
+                "the engine cannot read that path; a part of it may be no folder",
+            )),
+            stat => Ok(stat),
+        }
+    }
+
+    fn call(&self, operation: Operation, path: &str) -> ContainerCall {
+        ContainerCall {
+            query: format!("path={}", utf8_percent_encode(path, NON_ALPHANUMERIC)),
+            ..ContainerCall::new(&self.container.task_id, operation)
+        }
+    }
+}
+
+/// The folder of a path in a container that ends with `name`.
+fn parent<'p>(path: &'p str, name: &str) -> &'p str {
+    path.trim_end_matches('/').strip_suffix(name).filter(|parent| !parent.is_empty()).unwrap_or("/")
+}
+
+/// What the copy of `root` is called here.
+fn local_target(local: &str, root: Option<&Path>, source: &str) -> Result<PathBuf, Failure> {
+    let path = Path::new(local);
+    // The user's own link at the end of the path is followed; those within a folder are not.
+    let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    match root {
+        Some(root) if path.is_dir() => Ok(path.join(root)),
+        Some(_) if local.ends_with('/') && !source.ends_with('/') => Err(Failure::Invalid(
+            format!("cannot copy to {local}: there is no such folder; create it first"),
+        )),
+        _ => Ok(path),
+    }
+}
+
+/// An archive as it arrives. `None` is its end; without that, reading fails.
+struct Download {
+    queue: mpsc::Receiver<Option<Bytes>>,
+    piece: Option<Bytes>,
+}
+
+impl Read for Download {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.piece.as_ref().is_some_and(Bytes::is_empty) {
+            self.piece = self.queue.blocking_recv().ok_or(io::ErrorKind::ConnectionAborted)?;
+        }
+        self.piece.as_mut().map_or(Ok(0), |piece| piece.reader().read(buffer))
+    }
+}
+
+struct Upload {
+    sender: FrameSender,
+    copied: Arc<AtomicU64>,
+}
+
+impl Write for Upload {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        let data = &data[..data.len().min(CHUNK_BYTES)];
+        self.copied.fetch_add(data.len() as u64, Relaxed);
+        self.sender
+            .blocking_send(Kind::Data(Bytes::copy_from_slice(data)))
+            .then_some(data.len())
+            .ok_or_else(|| io::ErrorKind::BrokenPipe.into())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,303 @@
+//! `skep exec`.
+
+use std::{
+    future::pending,
+    io::{self, IsTerminal as _},
+    time::Duration,
+};
+
+use futures::{StreamExt as _, stream};
+use serde_json::Value;
+use skep_client::{
+    backend::Backend,
+    containers::{self, FrameReceiver},
+};
+use skep_proto::skep::{
+    ContainerCall, ContainerOperation as Operation, ExecOptions, TaskContainer,
+};
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    time::{Instant, sleep},
+};
+use tonic::Status;
+
+use super::{
+    demux::{Demux, Prefixed},
+    described, find, find_all,
+    stdio::{Printer, send_stdin},
+    terminal::{self, RawMode},
+};
+use crate::{
+    console::Stream,
+    errors::{Failure, one_line},
+    name_arg::NameArg,
+    session::Session,
+};
+
+/// Tasks in which `--all` runs the command at the same time.
+const PARALLEL_MAX: usize = 64;
+/// How long after the end of the output the engine may take to know the exit code, and how often it is asked.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The engine always has keys that detach. Its default would hold back Ctrl-P, which shells need.
+const DETACH_KEYS: &str = "ctrl-@,ctrl-_,ctrl-@,ctrl-_";
+/// The exit code after SIGKILL.
+const KILLED: u8 = 137;
+
+/// Run a command in the container of a task, on whichever node it is
+///
+/// The exit code is that of the command, or 125 if skep itself fails.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  skep exec -it web sh
+  skep exec -i shop_db.1 psql -U shop < dump.sql
+  skep exec --all web nginx -s reload")]
+pub struct Exec {
+    /// Pass standard input to the command
+    #[arg(short, long)]
+    interactive: bool,
+    /// Give the command a terminal
+    #[arg(short, long)]
+    tty: bool,
+    /// Run it in every task of the service, and prefix each line with the task
+    #[arg(long, conflicts_with_all = ["interactive", "tty"])]
+    all: bool,
+    /// User in the container
+    #[arg(short, long, value_name = "NAME|UID[:GROUP]")]
+    user: Option<String>,
+    /// Set an environment variable; without a value, to the one that it has here
+    #[arg(short, long, value_name = "KEY[=VALUE]")]
+    env: Vec<String>,
+    /// Working directory in the container
+    #[arg(short, long, value_name = "PATH")]
+    workdir: Option<String>,
+    /// SERVICE, SERVICE.SLOT, SERVICE.NODE or TASK; then the command and its arguments
+    #[arg(required = true, num_args = 2.., trailing_var_arg = true, value_names = ["SERVICE[.SLOT]|TASK", "COMMAND"], add = NameArg::SERVICE_OR_TASK)]
+    words: Vec<String>,
+}
+
+impl Exec {
+    /// Runs the command, and ends with its exit code.
+    pub async fn run(self, session: Session) -> Result<(), Failure> {
+        let options = self.options()?;
+        let (given, backend, printer) =
+            (&self.words[0], session.connection.backend(), Printer::start()?);
+        let (outcome, mode) = if self.all {
+            (
+                in_all(&backend, find_all(&session.connection, given).await?, &options, &printer)
+                    .await,
+                None,
+            )
+        } else {
+            let (container, count) = find(&session.connection, given).await?;
+            if count > 1 && Stream::Err.is_terminal() {
+                eprintln!("Using {}, one of {count} tasks.", described(&container));
+            }
+            let command = Command::create(&backend, &container, &options).await?;
+            let mode = (self.tty && self.interactive).then(RawMode::enter).transpose()?;
+            (command.run(&printer, None).await, mode)
+        };
+        let printed = printer.finish().await;
+        drop(mode);
+        printed?;
+        match outcome? {
+            0 => Ok(()),
+            KILLED if !self.all => {
+                eprintln!(
+                    "The command was killed. Its task may have stopped, or run out of memory; see 'skep service ps'."
+                );
+                Err(Failure::Exited(KILLED))
+            }
+            code => Err(Failure::Exited(code)),
+        }
+    }
+
+    fn options(&self) -> Result<ExecOptions, Failure> {
+        if self.tty && self.interactive && !io::stdin().is_terminal() {
+            return Err(Failure::Usage("standard input is not a terminal; leave out -t".into()));
+        }
+        let command = self.words[1..].strip_prefix(&["--".to_owned()]).unwrap_or(&self.words[1..]);
+        if command.first().is_none_or(|program| program.starts_with('-')) {
+            return Err(Failure::Usage(
+                "write options before the service, and the command after it: skep exec -it web sh"
+                    .into(),
+            ));
+        }
+        let with_value = |entry: &String| match entry.contains('=') {
+            true => Some(entry.clone()),
+            false => Some(format!("{entry}={}", std::env::var(entry).ok()?)),
+        };
+        Ok(ExecOptions {
+            command: command.to_vec(),
+            env: self.env.iter().filter_map(with_value).collect(),
+            user: self.user.clone().unwrap_or_default(),
+            working_dir: self.workdir.clone().unwrap_or_default(),
+            tty: self.tty,
+            attach_stdin: self.interactive,
+            attach_stdout: true,
+            attach_stderr: true,
+            detach_keys: DETACH_KEYS.to_owned(),
+            console_size: terminal::size().filter(|_| self.tty).map(Vec::from).unwrap_or_default(),
+            ..Default::default()
+        })
+    }
+}
+
+/// The result is the highest exit code.
+async fn in_all(
+    backend: &Backend,
+    containers: Vec<TaskContainer>,
+    options: &ExecOptions,
+    printer: &Printer,
+) -> Result<u8, Failure> {
+    let label =
+        |container: &TaskContainer| one_line(&format!("{}@{}", container.name, container.hostname));
+    let width = containers.iter().map(|container| label(container).len()).max().unwrap_or(0);
+    let one = async |container: &TaskContainer| {
+        let prefix = format!("{:width$} | ", label(container));
+        let code =
+            Command::create(backend, container, options).await?.run(printer, Some(&prefix)).await?;
+        if code != 0 {
+            printer.print(Stream::Err, format!("{prefix}exited with code {code}\n").into()).await?;
+        }
+        Ok::<_, Failure>(code)
+    };
+    let results: Vec<_> = stream::iter(&containers)
+        .map(|container| one(container))
+        .buffer_unordered(PARALLEL_MAX)
+        .collect()
+        .await;
+    let highest = results.iter().flatten().copied().max().unwrap_or(0);
+    let failures: Vec<Failure> = results.into_iter().filter_map(Result::err).collect();
+    if failures.is_empty() { Ok(highest) } else { Err(Failure::Several(failures)) }
+}
+
+/// An exec that the engine has created.
+struct Command<'c> {
+    backend: &'c Backend,
+    container: &'c TaskContainer,
+    options: &'c ExecOptions,
+    id: String,
+}
+
+impl<'c> Command<'c> {
+    async fn create(
+        backend: &'c Backend,
+        container: &'c TaskContainer,
+        options: &'c ExecOptions,
+    ) -> Result<Command<'c>, Failure> {
+        let mut command = Command { backend, container, options, id: String::new() };
+        let created = command
+            .ask(ContainerCall {
+                exec: Some(options.clone()),
+                ..command.call(Operation::CreateExec)
+            })
+            .await;
+        let created = created
+            .map_err(Failure::call(format!("run the command in {}", described(container))))?;
+        command.id = created["Id"].as_str().unwrap_or_default().to_owned();
+        Ok(command)
+    }
+
+    /// Returns the exit code.
+    async fn run(&self, printer: &Printer, prefix: Option<&str>) -> Result<u8, Failure> {
+        let ExecOptions { tty, attach_stdin, console_size, .. } = self.options.clone();
+        let call = ContainerCall {
+            exec: Some(ExecOptions { tty, console_size, ..Default::default() }),
+            ..self.call(Operation::StartExec)
+        };
+        let (sender, mut receiver) =
+            containers::open(self.backend, call).await.map_err(self.broken())?;
+        receiver.success().await.map_err(self.broken())?;
+        tokio::select! {
+            printed = self.print(receiver, printer, prefix) => printed?,
+            failure = send_stdin(sender.clone()), if attach_stdin => return Err(failure),
+            ended = self.follow_terminal(), if tty => return Ok(ended?),
+        }
+        self.exit_code().await.map_err(self.broken())
+    }
+
+    async fn print(
+        &self,
+        mut receiver: FrameReceiver,
+        printer: &Printer,
+        prefix: Option<&str>,
+    ) -> Result<(), Failure> {
+        let (mut demux, mut lines) =
+            (Demux::default(), prefix.map(|prefix| [Prefixed::new(prefix), Prefixed::new(prefix)]));
+        while let Some(mut data) = receiver.data().await.map_err(self.broken())? {
+            if self.options.tty {
+                printer.print(Stream::Out, data).await?;
+                continue;
+            }
+            while let Some((stream, piece)) = demux.next(&mut data) {
+                let piece = lines.as_mut().map_or(piece.clone(), |lines| {
+                    lines[usize::from(stream == Stream::Err)].lines(&piece)
+                });
+                printer.print(stream, piece).await?;
+            }
+        }
+        for (stream, lines) in
+            [Stream::Out, Stream::Err].into_iter().zip(lines.iter_mut().flatten())
+        {
+            printer.print(stream, lines.rest()).await?;
+        }
+        Ok(())
+    }
+
+    /// Passes each size of the terminal on. Returns at SIGTERM with its exit code, so that the terminal is restored.
+    async fn follow_terminal(&self) -> io::Result<u8> {
+        let (mut resized, mut terminated) =
+            (signal(SignalKind::window_change())?, signal(SignalKind::terminate())?);
+        let resizing = async {
+            loop {
+                if let Some([rows, columns]) = terminal::size() {
+                    // It fails only when the command has ended.
+                    let _ = self
+                        .ask(ContainerCall {
+                            query: format!("h={rows}&w={columns}"),
+                            ..self.call(Operation::ResizeExec)
+                        })
+                        .await;
+                }
+                if resized.recv().await.is_none() {
+                    return pending().await;
+                }
+            }
+        };
+        tokio::select! {
+            never = resizing => never,
+            _ = terminated.recv() => Ok(128 + SignalKind::terminate().as_raw_value() as u8),
+        }
+    }
+
+    async fn exit_code(&self) -> Result<u8, Status> {
+        let deadline = Instant::now() + EXIT_TIMEOUT;
+        while Instant::now() < deadline {
+            let exec = self.ask(self.call(Operation::InspectExec)).await?;
+            if let Some(code) = exec["ExitCode"].as_i64().filter(|_| exec["Running"] == false) {
+                return Ok(code.try_into().unwrap_or(u8::MAX));
+            }
+            sleep(EXIT_POLL_INTERVAL).await;
+        }
+        Err(Status::aborted("its output has ended, but it still runs"))
+    }
+
+    fn call(&self, operation: Operation) -> ContainerCall {
+        ContainerCall {
+            exec_id: self.id.clone(),
+            ..ContainerCall::new(&self.container.task_id, operation)
+        }
+    }
+
+    async fn ask(&self, call: ContainerCall) -> Result<Value, Status> {
+        Ok(serde_json::from_slice(&containers::ask(self.backend, call).await?.1)
+            .unwrap_or_default())
+    }
+
+    fn broken(&self) -> impl FnOnce(Status) -> Failure {
+        |status| {
+            super::broken(format!("follow the command in {}", described(self.container)), status)
+        }
+    }
+}

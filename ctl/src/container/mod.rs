@@ -1,0 +1,60 @@
+//! The commands that reach into the container of a task: `skep exec`, `skep cp` and `skep port-forward`.
+
+mod archive;
+mod copy;
+mod demux;
+mod exec;
+mod forward;
+mod state;
+mod stdio;
+mod terminal;
+
+use skep_proto::skep::{ListContainersRequest, TaskContainer, list_containers_request::Subject};
+use tonic::Status;
+
+pub use self::{copy::Copy, exec::Exec, forward::PortForward, state::add_hints};
+use crate::{
+    connect::Connection,
+    errors::{Failure, one_line},
+};
+
+/// The containers that `SERVICE`, `SERVICE.SLOT`, `SERVICE.NODE` or `TASK` means; at least one, and running ones first.
+async fn find_all(connection: &Connection, given: &str) -> Result<Vec<TaskContainer>, Failure> {
+    let request = connection
+        .request(ListContainersRequest { subject: Some(Subject::Task(given.to_owned())) });
+    let found = connection.backend().containers().list_containers(request).await;
+    let found = found.map_err(Failure::call(format!("look up {given}")))?.into_inner();
+    let name = given.split('.').next().unwrap_or(given);
+    match (found.containers.len(), found.service_id.is_empty()) {
+        (0, true) => Err(Failure::NotFound { noun: "service", name: name.to_owned() }),
+        (0, false) => Err(Failure::Invalid(format!(
+            "{given} has no running task; see 'skep service ps {name}'"
+        ))),
+        (count @ 2.., true) => {
+            Err(Failure::Ambiguous { noun: "task", name: given.to_owned(), count })
+        }
+        _ => Ok(found.containers),
+    }
+}
+
+/// The first of those, and how many there are.
+async fn find(connection: &Connection, given: &str) -> Result<(TaskContainer, usize), Failure> {
+    let all = find_all(connection, given).await?;
+    let count = all.len();
+    Ok((all.into_iter().next().unwrap_or_default(), count))
+}
+
+/// Such as `web.1 on node-2`.
+fn described(container: &TaskContainer) -> String {
+    one_line(&format!("{} on {}", container.name, container.hostname))
+}
+
+/// The failure of a call that may break at any time. The advice for requests with a deadline does not apply to it.
+fn broken(doing: String, status: Status) -> Failure {
+    match std::error::Error::source(&status) {
+        Some(_) => {
+            Failure::Invalid(format!("cannot {doing}: the connection to the manager was lost"))
+        }
+        None => Failure::call(doing)(status),
+    }
+}

@@ -1,0 +1,86 @@
+//! What only a task's container can tell about its trouble: OOM kills, and the output of a failing health check.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde_json::Value;
+use skep_client::containers;
+use skep_proto::{
+    skep::{ContainerCall, ContainerOperation, TaskExplanation},
+    swarmkit::{Task, TaskState, list_tasks_request::Filters},
+};
+
+use crate::{connect::Connection, errors::one_line, task};
+
+/// Tasks whose containers are asked.
+const TASKS_MAX: usize = 10;
+/// An explanation does not wait longer for a node.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// The end of a health check's output that is shown.
+const OUTPUT_CHARS_MAX: usize = 300;
+
+/// Adds hints from the container of each task, and from that of the last failed task in its slot. A node that cannot be asked
+/// adds nothing.
+pub async fn add_hints(
+    connection: &Connection,
+    service_id: &str,
+    explained: &mut [TaskExplanation],
+) {
+    let filters = Filters { service_ids: vec![service_id.to_owned()], ..Default::default() };
+    let mut failed = task::list(connection, filters).await.unwrap_or_default();
+    failed.retain(|task| {
+        task.status.as_ref().is_some_and(|status| status.state() == TaskState::Failed)
+    });
+    let previous = |own: &TaskExplanation| {
+        let in_slot =
+            |task: &&Task| task.slot == own.slot && (own.slot > 0 || task.node_id == own.node_id);
+        let last =
+            failed.iter().filter(in_slot).max_by_key(|task| skep_objects::task::created_at(task));
+        last.map(|task| task.id.clone())
+            .filter(|id| *id != own.task_id && own.state() <= TaskState::Running)
+    };
+    let mut tasks: Vec<_> = explained.iter_mut().map(|task| (previous(task), task)).collect();
+    tasks.sort_by_key(|(previous, task)| previous.is_none() && task.state() == TaskState::Running);
+    let asking = tasks.into_iter().take(TASKS_MAX).map(|(previous, task)| async move {
+        let (own, earlier) = tokio::join!(
+            troubles(connection, Some(&task.task_id)),
+            troubles(connection, previous.as_ref())
+        );
+        task.hints.extend(own);
+        let previous = previous.unwrap_or_default();
+        task.hints.extend(earlier.into_iter().map(|trouble| {
+            format!("in the last failed task of this slot ({previous}), {trouble}")
+        }));
+    });
+    join_all(asking).await;
+}
+
+async fn troubles(connection: &Connection, task_id: Option<&String>) -> Vec<String> {
+    let Some(task_id) = task_id else { return Vec::new() };
+    let (backend, call) =
+        (connection.backend(), ContainerCall::new(task_id, ContainerOperation::State));
+    let answer = tokio::time::timeout(TIMEOUT, containers::ask(&backend, call))
+        .await
+        .ok()
+        .and_then(Result::ok);
+    let container: Value =
+        answer.and_then(|(_, body)| serde_json::from_slice(&body).ok()).unwrap_or_default();
+    let state = &container["State"];
+    let oom = (state["OOMKilled"] == true)
+        .then(|| "a process was killed for lack of memory (OOM); raise --limit-memory".to_owned());
+    let check = state["Health"]["Log"]
+        .as_array()
+        .and_then(|log| log.last())
+        .filter(|last| last["ExitCode"] != 0)
+        .map(|last| {
+            let output: Vec<char> =
+                one_line(last["Output"].as_str().unwrap_or_default()).chars().collect();
+            let end = String::from_iter(&output[output.len().saturating_sub(OUTPUT_CHARS_MAX)..]);
+            format!(
+                "the health check exited with {}: {}",
+                last["ExitCode"],
+                if end.is_empty() { "no output" } else { &end }
+            )
+        });
+    oom.into_iter().chain(check).collect()
+}

@@ -1,0 +1,116 @@
+//! Who may reach the container of a task, and see what it uses.
+
+use skep_objects::{containers, labels::STACK};
+use skep_proto::{
+    roles::Permission::{Administer, Deploy, Exec, View},
+    skep::{
+        ContainerFrame, ContainerOperation, GetUsageHistoryRequest, GetUsageRequest,
+        GetUsageResponse, ListContainersResponse, UsageGroup, get_usage_history_request::Subject,
+    },
+    swarmkit::{Annotations, Service, ServiceSpec, Task},
+};
+use skep_store::Kind;
+
+use crate::{Refusal, Request, Scope, replies::Reply, scope::stack_of_task, spec::Checker};
+
+impl Request for ContainerFrame {
+    fn check(&self, scope: &Scope<'_>) -> Result<(), Refusal> {
+        let call = self.call().cloned().unwrap_or_default();
+        let task = scope.find::<Task>(&call.task_id)?;
+        let (operation, stack) = (call.operation(), stack_of_task(task));
+        if operation == ContainerOperation::Inspect && may_inspect(scope, task) {
+            return Ok(());
+        }
+        scope.require_for(operation.permission(), Kind::Task, stack)?;
+        if call.exec.is_some_and(|exec| exec.privileged) {
+            return Err(scope.principal.lacks(Administer, " for a privileged command"));
+        }
+        if operation.permission() == Exec { stays_in_stack(scope, task) } else { Ok(()) }
+    }
+}
+
+/// An inspection shows the environment.
+fn may_inspect(scope: &Scope<'_>, task: &Task) -> bool {
+    [Deploy, Exec].into_iter().any(|permission| scope.may(permission, stack_of_task(task)))
+}
+
+/// A command in a container has all that the container has, so the task must be one that a deployer of its stack could start.
+fn stays_in_stack(scope: &Scope<'_>, task: &Task) -> Result<(), Refusal> {
+    let stack = stack_of_task(task)
+        .ok_or_else(|| scope.principal.lacks(Administer, " for a task outside of a stack"))?;
+    let stored = task.service_annotations.clone().unwrap_or_default();
+    // These labels decide what the container gets. The others, and its placement, only concern who deploys it.
+    let labels = stored
+        .labels
+        .into_iter()
+        .filter(|(key, _)| [STACK, skep_objects::labels::API_ROLE].contains(&key.as_str()))
+        .collect();
+    let mut spec = ServiceSpec {
+        annotations: Some(Annotations { name: stored.name, labels, ..Default::default() }),
+        task: task.spec.clone(),
+        ..Default::default()
+    };
+    spec.task.iter_mut().for_each(|own| (own.placement, own.resources) = (None, None));
+    if let Some(own) = spec.task.as_mut().filter(|own| own.networks.is_empty()) {
+        // Old clients name the networks outside of the task's spec.
+        let networks = task.networks.iter().filter_map(|attachment| attachment.network.as_deref());
+        let networks = networks.filter(|network| !skep_objects::network::is_ingress(network));
+        own.networks = networks
+            .map(|network| skep_proto::swarmkit::NetworkAttachmentConfig {
+                target: network.id.clone(),
+                ..Default::default()
+            })
+            .collect();
+    }
+    Checker::new(scope.tables, stack).service(Some(&spec), &spec)
+}
+
+impl Reply for ListContainersResponse {
+    fn filter(&mut self, scope: &Scope<'_>) -> Result<bool, Refusal> {
+        self.containers.retain_mut(|container| {
+            let Ok(task) = scope.find::<Task>(&container.task_id) else { return false };
+            container.is_restricted = !may_inspect(scope, task);
+            scope.may(View, stack_of_task(task))
+        });
+        if !scope.may_for_service(View, &self.service_id) {
+            self.service_id.clear();
+        }
+        Ok(true)
+    }
+}
+
+/// A service that the user may not see does not exist.
+fn viewed_service(scope: &Scope<'_>, given: &str) -> Result<(), Refusal> {
+    let found = containers::service(scope.tables, given)
+        .filter(|service| scope.object::<Service>(View, &service.id).is_ok());
+    found.map(drop).ok_or_else(|| Refusal::NotFound { kind: Kind::Service, id: given.to_owned() })
+}
+
+impl Request for GetUsageRequest {
+    fn check(&self, scope: &Scope<'_>) -> Result<(), Refusal> {
+        self.service_ids.iter().try_for_each(|given| viewed_service(scope, given))?;
+        if !self.stack.is_empty() {
+            scope.require(View, Some(&self.stack))?;
+        }
+        if self.group() == UsageGroup::Node { scope.require(View, None) } else { Ok(()) }
+    }
+}
+
+impl Reply for GetUsageResponse {
+    fn filter(&mut self, scope: &Scope<'_>) -> Result<bool, Refusal> {
+        self.rows.retain(|row| {
+            scope.may(View, Some(row.stack.as_str()).filter(|stack| !stack.is_empty()))
+        });
+        self.warnings.iter_mut().for_each(|text| scope.scrub(text));
+        Ok(true)
+    }
+}
+
+impl Request for GetUsageHistoryRequest {
+    fn check(&self, scope: &Scope<'_>) -> Result<(), Refusal> {
+        match &self.subject {
+            Some(Subject::ServiceId(given)) => viewed_service(scope, given),
+            Some(Subject::Node(_)) | None => scope.require(View, None),
+        }
+    }
+}

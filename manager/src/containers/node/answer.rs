@@ -1,0 +1,214 @@
+//! Answers one call of a manager. It reaches only the container of the task that it names, and that container's execs.
+
+use std::future::pending;
+
+use axum::{body::Body, response::Response};
+use futures::StreamExt as _;
+use http::StatusCode;
+use hyper_util::rt::TokioIo;
+use serde_json::{Value, json};
+use skep_client::containers::{FrameReceiver, FrameSender};
+use skep_docker::server::{
+    engine::{self, CONTAINER_HEADERS, Engine},
+    error::ApiError,
+};
+use skep_proto::skep::{
+    ContainerAccess, ContainerCall, ContainerFailure, ContainerHead,
+    ContainerOperation as Operation, NodeCommand, NodeReport, container_frame::Kind,
+    node_links_client::NodeLinksClient,
+};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    sync::watch,
+};
+use tonic::{Status, transport::Channel};
+
+use super::{forward, request, sampler::ENGINE_STOPPED};
+use crate::socket_mounts::TASK_LABEL;
+
+#[derive(Clone)]
+pub struct Answerer {
+    pub engine: Engine,
+    /// Has the owner's setting, and whether the engine was stopped.
+    pub reports: watch::Receiver<NodeReport>,
+}
+
+impl Answerer {
+    /// Does not return once the manager has the stream: the manager ends the call when it has read everything.
+    pub async fn answer(self, command: NodeCommand, channel: Channel) {
+        let (sender, frames) = FrameSender::new(Kind::AnswerTo(command.call_id));
+        let input = match NodeLinksClient::new(channel).answer(frames).await {
+            Ok(input) => input.into_inner().into(),
+            Err(status) => {
+                return tracing::debug!(%status, "the manager did not take the answer to its call");
+            }
+        };
+        if let Err(status) = self
+            .serve(command.call.unwrap_or_default(), &command.container_id, &sender, input)
+            .await
+        {
+            sender
+                .send(Kind::Failure(ContainerFailure {
+                    code: status.code().into(),
+                    message: status.message().to_owned(),
+                }))
+                .await;
+        }
+        pending().await
+    }
+
+    async fn serve(
+        &self,
+        call: ContainerCall,
+        container_id: &str,
+        sender: &FrameSender,
+        input: FrameReceiver,
+    ) -> Result<(), Status> {
+        self.check_access(call.operation())?;
+        let container = self.container(&call, container_id).await?;
+        let mut response = match call.operation() {
+            Operation::Forward => {
+                return pipe(
+                    forward::connect(&container, call.port).await?,
+                    switching(),
+                    sender,
+                    input,
+                )
+                .await;
+            }
+            Operation::State => {
+                let state = json!({ "Id": container["Id"], "Name": container["Name"], "State": container["State"], "Config": { "Tty": container["Config"]["Tty"] } });
+                axum::response::IntoResponse::into_response(axum::Json(state))
+            }
+            Operation::PutArchive => {
+                let request = request::for_engine(&call, container_id)?
+                    .map(|_| Body::from_stream(input.into_stream()));
+                return respond(self.engine.pass(request).await.map_err(failed)?, sender).await;
+            }
+            _ => {
+                self.engine.pass(request::for_engine(&call, container_id)?).await.map_err(failed)?
+            }
+        };
+        match engine::take_hijacked(&mut response) {
+            Some(upgrade) => {
+                let connection =
+                    upgrade.await.map_err(|error| Status::unavailable(error.to_string()))?;
+                pipe(
+                    TokioIo::new(connection),
+                    ContainerHead { headers: head(&response).headers, ..switching() },
+                    sender,
+                    input,
+                )
+                .await
+            }
+            None => respond(response, sender).await,
+        }
+    }
+
+    fn check_access(&self, operation: Operation) -> Result<(), Status> {
+        let report = self.reports.borrow();
+        if !matches!(
+            (report.access(), operation),
+            (ContainerAccess::All, _) | (ContainerAccess::Usage, Operation::Stats)
+        ) {
+            return Err(Status::failed_precondition(
+                "access to its containers is turned off by --container-access of skepd there",
+            ));
+        }
+        if report.problem == ENGINE_STOPPED {
+            Err(Status::unavailable(ENGINE_STOPPED))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// The engine's description of the container, if that is the task's, and has the exec that the call names.
+    async fn container(&self, call: &ContainerCall, id: &str) -> Result<Value, Status> {
+        let container = self.inspect("containers", id).await?;
+        if call.task_id.is_empty()
+            || container["Config"]["Labels"][TASK_LABEL] != call.task_id.as_str()
+        {
+            return Err(Status::permission_denied("the container is not that of the task"));
+        }
+        if !call.exec_id.is_empty()
+            && self.inspect("exec", &call.exec_id).await?["ContainerID"] != container["Id"]
+        {
+            return Err(Status::permission_denied("the exec is not one of the task"));
+        }
+        Ok(container)
+    }
+
+    async fn inspect(&self, kind: &str, id: &str) -> Result<Value, Status> {
+        let found = self
+            .engine
+            .ask(engine::get(&format!("/{kind}/{}/json", request::checked_id(id)?)))
+            .await;
+        found.map_err(|error| match error.status() {
+            StatusCode::NOT_FOUND => {
+                Status::not_found("the task's container has stopped, or was removed")
+            }
+            _ => failed(error),
+        })
+    }
+}
+
+fn failed(error: ApiError) -> Status {
+    Status::unavailable(error.to_string())
+}
+
+fn switching() -> ContainerHead {
+    ContainerHead { status: StatusCode::SWITCHING_PROTOCOLS.as_u16().into(), ..Default::default() }
+}
+
+fn head(response: &Response) -> ContainerHead {
+    let header = |name: &str| {
+        Some((name.to_owned(), response.headers().get(name)?.to_str().ok()?.to_owned()))
+    };
+    ContainerHead {
+        status: response.status().as_u16().into(),
+        headers: CONTAINER_HEADERS.into_iter().filter_map(header).collect(),
+    }
+}
+
+async fn respond(response: Response, sender: &FrameSender) -> Result<(), Status> {
+    sender.send(Kind::Head(head(&response))).await;
+    let mut chunks = response.into_body().into_data_stream();
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk.map_err(|error| {
+            Status::unavailable(format!("the engine's response broke off: {error}"))
+        })?;
+        if !sender.send_data(chunk).await {
+            return Ok(());
+        }
+    }
+    sender.send(Kind::End(true)).await;
+    Ok(())
+}
+
+/// Copies in both directions, until the output ends. A program that stops reading may still write.
+async fn pipe(
+    connection: impl AsyncRead + AsyncWrite,
+    head: ContainerHead,
+    sender: &FrameSender,
+    mut input: FrameReceiver,
+) -> Result<(), Status> {
+    sender.send(Kind::Head(head)).await;
+    let (reader, writer) = tokio::io::split(connection);
+    let writing = async {
+        if input.copy_to(writer).await.is_err() {
+            while let Ok(Some(_)) = input.data().await {}
+        }
+        pending().await
+    };
+    tokio::select! {
+        read = sender.copy_from(reader) => match read {
+            // The engine resets the connection if the command has left input unread.
+            Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => {
+                sender.send(Kind::End(true)).await;
+                Ok(())
+            }
+            read => read.map_err(|error| Status::unavailable(format!("the connection to the container broke: {error}"))),
+        },
+        never = writing => never,
+    }
+}

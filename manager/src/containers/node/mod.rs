@@ -1,0 +1,101 @@
+//! The side of a daemon that has an engine: it samples the engine's tasks, and answers the calls of managers.
+
+mod answer;
+mod forward;
+mod request;
+mod sample;
+mod sampler;
+
+use std::{
+    future::pending,
+    sync::{Arc, Weak},
+};
+
+use futures::{FutureExt as _, future::BoxFuture};
+use skep_agent::{
+    ConnectError, Dial,
+    link::{self, LinkConfig},
+};
+use skep_api::BULK_ALPN;
+use skep_ca::{PeerName, connect};
+use skep_docker::server::engine::Engine;
+use skep_proto::skep::{ContainerAccess, NodeCommand, NodeReport};
+use tokio::sync::watch;
+use tonic::transport::Channel;
+
+use self::answer::Answerer;
+use crate::{
+    daemon::{Daemon, State},
+    local_engine::EngineConfig,
+    node::Node,
+};
+
+/// Links the daemon's node to its managers whenever it is in a swarm. Returns when the daemon has ended; safe to drop.
+pub async fn run(daemon: &Daemon, config: &EngineConfig) {
+    let mut states = daemon.watch_state();
+    loop {
+        let serving = match &*states.borrow_and_update() {
+            State::Active(node) => serve(node, Engine::new(&config.socket), config.access).boxed(),
+            _ => pending().boxed(),
+        };
+        tokio::select! {
+            () = serving => {}
+            changed = states.changed() => if changed.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+fn serve(
+    node: &Arc<Node>,
+    engine: Engine,
+    access: ContainerAccess,
+) -> impl Future<Output = ()> + use<> {
+    let (report, reports) =
+        watch::channel(NodeReport { access: access.into(), ..Default::default() });
+    let answerer = Answerer { engine: engine.clone(), reports: reports.clone() };
+    let bulk = LinkDial { node: Arc::downgrade(node), is_bulk: true };
+    let answer = move |command: NodeCommand, addr: &str, channel: Channel| {
+        let is_bulk = command.call.as_ref().is_some_and(|call| call.operation().is_bulk());
+        let (answerer, own_connection) = (answerer.clone(), is_bulk.then(|| bulk.dial(addr)));
+        async move {
+            let channel = match own_connection {
+                Some(connecting) => connecting.await.unwrap_or(channel),
+                None => channel,
+            };
+            answerer.answer(command, channel).await;
+        }
+        .boxed()
+    };
+    let dial = Arc::new(LinkDial { node: Arc::downgrade(node), is_bulk: false });
+    let links = link::run(
+        node.watch_known_managers(),
+        LinkConfig { dial, reports, answer: Arc::new(answer), seed: rand::random() },
+    );
+    async move {
+        tokio::join!(links, sampler::run(engine, report));
+    }
+}
+
+/// Connects to managers, and verifies that they are.
+struct LinkDial {
+    node: Weak<Node>,
+    is_bulk: bool,
+}
+
+impl Dial for LinkDial {
+    fn dial(&self, addr: &str) -> BoxFuture<'static, Result<Channel, ConnectError>> {
+        let Some(node) = self.node.upgrade() else {
+            return async { Err(ConnectError::NoManager) }.boxed();
+        };
+        let mut tls = node.security().client_config();
+        if self.is_bulk {
+            Arc::make_mut(&mut tls).alpn_protocols.push(BULK_ALPN.to_vec());
+        }
+        // Behind NAT, this machine may not reach its own advertised address.
+        let own = node.manager().filter(|own| own.advertised_addr().as_deref() == Some(addr));
+        connect::Dial::new(tls, PeerName::Manager)
+            .dial(&own.map_or_else(|| addr.to_owned(), |own| own.local_addr().to_string()))
+    }
+}

@@ -1,0 +1,104 @@
+//! The engine's counters for one container, and the usage between two readings, computed as `docker stats` does.
+
+use serde_json::Value;
+use skep_proto::skep::ResourceUsage;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Sample {
+    /// The machine's time, by the CPU time of all its cores.
+    nanos: u64,
+    cpu_nanos: u64,
+    memory_bytes: u64,
+    /// Received, sent, read and written.
+    bytes: [u64; 4],
+}
+
+impl Sample {
+    /// Reads a response of `/containers/ID/stats`. `None` for a container that has stopped.
+    pub fn of(stats: &Value) -> Option<Sample> {
+        let (cpu, memory) = (&stats["cpu_stats"], &stats["memory_stats"]);
+        let cores = cpu["online_cpus"].as_u64().filter(|cores| *cores > 0)?;
+        // The names of cgroup v1 and v2.
+        let inactive = ["total_inactive_file", "inactive_file"]
+            .into_iter()
+            .find_map(|name| memory["stats"][name].as_u64());
+        let used = memory["usage"].as_u64().unwrap_or(0);
+        let network = |name: &str| {
+            sum(stats["networks"]
+                .as_object()
+                .into_iter()
+                .flat_map(|all| all.values())
+                .map(|one| &one[name]))
+        };
+        let disk = |operation: &str| {
+            let all =
+                stats["blkio_stats"]["io_service_bytes_recursive"].as_array().into_iter().flatten();
+            sum(all
+                .filter(|one| {
+                    one["op"].as_str().is_some_and(|own| own.eq_ignore_ascii_case(operation))
+                })
+                .map(|one| &one["value"]))
+        };
+        Some(Sample {
+            nanos: cpu["system_cpu_usage"].as_u64()? / cores,
+            cpu_nanos: cpu["cpu_usage"]["total_usage"].as_u64()?,
+            memory_bytes: used.checked_sub(inactive.unwrap_or(0)).unwrap_or(used),
+            bytes: [network("rx_bytes"), network("tx_bytes"), disk("read"), disk("write")],
+        })
+    }
+
+    /// `None` if no time has passed.
+    pub fn usage_since(&self, earlier: &Sample) -> Option<ResourceUsage> {
+        let seconds =
+            self.nanos.checked_sub(earlier.nanos).filter(|nanos| *nanos > 0)? as f64 / 1e9;
+        let rate = |now: u64, before: u64| (now.saturating_sub(before) as f64 / seconds) as u64;
+        let [receive_rate, send_rate, read_rate, write_rate] =
+            std::array::from_fn(|index| rate(self.bytes[index], earlier.bytes[index]));
+        let nano_cpus = rate(self.cpu_nanos, earlier.cpu_nanos);
+        Some(ResourceUsage {
+            nano_cpus,
+            memory_bytes: self.memory_bytes,
+            receive_rate,
+            send_rate,
+            read_rate,
+            write_rate,
+        })
+    }
+}
+
+fn sum<'v>(numbers: impl Iterator<Item = &'v Value>) -> u64 {
+    numbers.filter_map(Value::as_u64).fold(0, u64::saturating_add)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn both_versions_of_cgroups_give_the_same_usage() {
+        for (inactive, read) in [("total_inactive_file", "Read"), ("inactive_file", "read")] {
+            let sample = |seconds: u64| {
+                let stats = json!({
+                    "cpu_stats": { "online_cpus": 4, "system_cpu_usage": seconds * 4_000_000_000, "cpu_usage": { "total_usage": seconds * 500_000_000 } },
+                    "memory_stats": { "usage": 900, "stats": { inactive: 200 } },
+                    "networks": { "eth0": { "rx_bytes": seconds, "tx_bytes": 0 }, "eth1": { "rx_bytes": seconds, "tx_bytes": 3 * seconds } },
+                    "blkio_stats": { "io_service_bytes_recursive": [{ "op": read, "value": 7 * seconds }, { "op": "Total", "value": 7 * seconds }] },
+                });
+                Sample::of(&stats).unwrap()
+            };
+            assert_eq!(
+                sample(15).usage_since(&sample(10)).unwrap().values(),
+                [500_000_000, 700, 2, 3, 7, 0]
+            );
+            assert_eq!(sample(10).usage_since(&sample(10)), None);
+        }
+        assert!(
+            Sample::of(
+                &json!({ "cpu_stats": { "cpu_usage": { "total_usage": 0 } }, "memory_stats": {} })
+            )
+            .is_none()
+        );
+    }
+}

@@ -1,0 +1,106 @@
+//! Makes the node's reports from what the engine says about the containers of tasks.
+
+use std::{collections::HashMap, path::PathBuf};
+
+use futures::{StreamExt as _, stream};
+use skep_agent::link::REPORT_INTERVAL;
+use skep_docker::server::{
+    engine::{Engine, get},
+    error::ApiError,
+};
+use skep_proto::skep::{ContainerAccess, DiskSpace, NodeReport, TaskUsage};
+use tokio::{
+    sync::watch,
+    task::spawn_blocking,
+    time::{MissedTickBehavior, interval},
+};
+
+use super::sample::Sample;
+use crate::{local_engine::unit, socket_mounts::TASK_LABEL};
+
+/// The problem of a node whose engine must not be called, because that would start it.
+pub const ENGINE_STOPPED: &str = "its Docker Engine is stopped; start it";
+/// Engines before version 25 answer all waiting requests for counters once a second.
+const REQUESTS_MAX: usize = 64;
+
+/// Replaces the report at each interval, and keeps its access. Never returns; safe to drop.
+pub async fn run(engine: Engine, report: watch::Sender<NodeReport>) {
+    let access = report.borrow().access();
+    let mut sampler = Sampler { engine, previous: HashMap::new(), data_dir: None };
+    let mut ticks = interval(REPORT_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        let problem = |problem: String| NodeReport { problem, ..Default::default() };
+        let next = if access == ContainerAccess::None {
+            NodeReport::default()
+        } else if unit::is_stopped(sampler.engine.socket()).await {
+            problem(ENGINE_STOPPED.to_owned())
+        } else {
+            sampler.report().await.unwrap_or_else(|error| problem(error.to_string()))
+        };
+        report.send_replace(NodeReport { access: access.into(), ..next });
+    }
+}
+
+struct Sampler {
+    engine: Engine,
+    /// By the ID of the task.
+    previous: HashMap<String, Sample>,
+    /// Forgotten when the engine is away, because it may return with another one.
+    data_dir: Option<PathBuf>,
+}
+
+impl Sampler {
+    async fn report(&mut self) -> Result<NodeReport, ApiError> {
+        let known_dir = self.data_dir.take();
+        let listed = self.engine.ask(get("/containers/json")).await?;
+        let containers = listed.as_array().into_iter().flatten();
+        let requests: Vec<_> = containers
+            .filter_map(|one| {
+                Some(sample(&self.engine, one["Id"].as_str()?, one["Labels"][TASK_LABEL].as_str()?))
+            })
+            .collect();
+        let samples: Vec<_> = stream::iter(requests).buffer_unordered(REQUESTS_MAX).collect().await;
+        let previous =
+            std::mem::replace(&mut self.previous, samples.into_iter().flatten().collect());
+        let usage = |(task_id, sample): (&String, &Sample)| {
+            Some(TaskUsage {
+                task_id: task_id.clone(),
+                usage: Some(sample.usage_since(previous.get(task_id)?)?),
+            })
+        };
+        let tasks = self.previous.iter().filter_map(usage).collect();
+        let dir = match known_dir {
+            Some(dir) => dir,
+            None => self.engine.ask(get("/info")).await?["DockerRootDir"]
+                .as_str()
+                .unwrap_or_default()
+                .into(),
+        };
+        self.data_dir = Some(dir.clone());
+        Ok(NodeReport {
+            tasks,
+            disk: spawn_blocking(move || disk(dir)).await.ok().flatten(),
+            ..Default::default()
+        })
+    }
+}
+
+async fn sample(engine: &Engine, container_id: &str, task_id: &str) -> Option<(String, Sample)> {
+    let stats = engine
+        .ask(get(&format!("/containers/{container_id}/stats?stream=false&one-shot=true")))
+        .await
+        .ok()?;
+    Some((task_id.to_owned(), Sample::of(&stats)?))
+}
+
+/// A daemon in a container may not see the folder.
+fn disk(dir: PathBuf) -> Option<DiskSpace> {
+    let space = skep_diagnosis::disk::space(&dir).ok().filter(|_| dir.exists())?;
+    Some(DiskSpace {
+        path: dir.display().to_string(),
+        total_bytes: space.total_bytes,
+        free_bytes: space.free_bytes,
+    })
+}

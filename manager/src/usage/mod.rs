@@ -1,0 +1,6 @@
+//! The resource usage of tasks, as operators see it. `skep-usage` has the rules.
+
+mod metrics;
+mod service;
+
+pub use self::{metrics::register as register_metrics, service::StatsService};

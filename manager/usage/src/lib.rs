@@ -1,0 +1,17 @@
+//! What tasks use, in the memory of each manager.
+//!
+//! Nodes send their samples to all managers, so that any of them answers and a new leader has data at once. `reports` keeps the last
+//! report of each node, [`totals`] adds them up, `history` remembers sums for plots, and [`autoscale`] acts on them.
+
+#![forbid(unsafe_code)]
+#![warn(missing_docs)]
+
+pub mod autoscale;
+mod history;
+mod reports;
+pub mod totals;
+
+pub use self::{
+    history::History,
+    reports::{Reports, Samples, why_unlinked},
+};

@@ -1,0 +1,102 @@
+//! The last report of each node.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use skep_objects::{containers::reporter, node::is_ours};
+use skep_proto::{
+    pairing::partner_id,
+    skep::{ContainerAccess, NodeReport, ResourceUsage},
+    swarmkit::{Node, Task},
+};
+use skep_store::Tables;
+use tokio::time::Instant;
+
+/// A node that has missed three reports has no data.
+const AGE_MAX: Duration = Duration::from_secs(20);
+/// More containers than an engine runs.
+const TASKS_MAX: usize = 2_000;
+/// Longer than any ID.
+const ID_BYTES_MAX: usize = 64;
+/// The longest text that is kept of a report.
+const TEXT_CHARS_MAX: usize = 300;
+
+/// By the ID of the node that has sent them.
+type ByNode<T> = HashMap<Arc<str>, T>;
+
+type Received = (Instant, Arc<NodeReport>);
+
+/// The reports that a manager has received. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct Reports(Arc<Mutex<ByNode<Received>>>);
+
+impl Reports {
+    /// Replaces the report of a node.
+    pub fn put(&self, node_id: Arc<str>, mut report: NodeReport) {
+        report.tasks.truncate(TASKS_MAX);
+        report.tasks.retain(|task| task.task_id.len() <= ID_BYTES_MAX);
+        report.tasks.shrink_to_fit();
+        report.tasks.sort_unstable_by(|one, other| one.task_id.cmp(&other.task_id));
+        for text in report.disk.iter_mut().map(|disk| &mut disk.path).chain([&mut report.problem]) {
+            *text = text.chars().take(TEXT_CHARS_MAX).collect();
+        }
+        self.0.lock().insert(node_id, (Instant::now(), Arc::new(report)));
+    }
+
+    /// Forgets a node.
+    pub fn remove(&self, node_id: &str) {
+        self.0.lock().remove(node_id);
+    }
+
+    /// The reports that are recent.
+    pub fn samples(&self) -> Samples {
+        let (reports, now) = (self.0.lock(), Instant::now());
+        let recent = reports.iter().filter(|(_, (received, _))| now - *received <= AGE_MAX);
+        Samples(recent.map(|(node_id, (_, report))| (node_id.clone(), report.clone())).collect())
+    }
+}
+
+/// The recent reports at one time. They are read by the tasks in the store, so a node's word counts only for its own tasks.
+#[derive(Default)]
+pub struct Samples(ByNode<Arc<NodeReport>>);
+
+impl Samples {
+    /// Whether no node reports.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The report on a node that runs tasks.
+    pub fn of_node(&self, node: &Node) -> Option<&NodeReport> {
+        self.0.get(reporter(node)).map(|report| &**report)
+    }
+
+    /// What a task uses.
+    pub fn of_task(&self, tables: &Tables, task: &Task) -> Option<ResourceUsage> {
+        let tasks = &self.of_node(tables.get_text::<Node>(&task.node_id)?)?.tasks;
+        tasks[tasks.binary_search_by(|sample| sample.task_id.cmp(&task.id)).ok()?].usage
+    }
+
+    /// Why there are no samples of a node at all, and what to do.
+    pub fn obstacle(&self, node: &Node) -> Option<&str> {
+        match self.of_node(node) {
+            Some(report) if report.access() == ContainerAccess::None => {
+                Some("turned off by --container-access of skepd there")
+            }
+            Some(report) => Some(report.problem.as_str()).filter(|problem| !problem.is_empty()),
+            None => Some(why_unlinked(node)),
+        }
+    }
+}
+
+/// Why a node has no link to this manager, and what to do.
+pub fn why_unlinked(node: &Node) -> &'static str {
+    match partner_id(node).is_some() || is_ours(node.description.as_ref()) {
+        true => {
+            "skepd there is not connected to this manager; check that it runs, is up to date, and can reach this manager"
+        }
+        false => {
+            "there is no skepd beside the engine; install it, and run the command from 'skep swarm join-token worker' there"
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Adds up the usage of running tasks, by task, service, stack or node.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use skep_diagnosis::finding::shortened;
+use skep_objects::{
+    containers::{self, is_running},
+    labels::STACK,
+    names,
+    node::{is_lost, runs_tasks},
+    task::is_attachment,
+};
+use skep_proto::{
+    skep::{GetUsageResponse, UsageGroup, UsageRow},
+    swarmkit::{Node, Resources, Service, Task},
+};
+use skep_store::Tables;
+
+use crate::Samples;
+
+/// Which tasks count: those that match each field that is set.
+#[derive(Default)]
+pub struct Selection<'t> {
+    /// Any of these services.
+    pub services: Vec<&'t Service>,
+    /// The name of a stack.
+    pub stack: Option<&'t str>,
+    /// A node that runs tasks.
+    pub node: Option<&'t Node>,
+}
+
+/// A row for each group that has selected tasks, and why tasks lack samples. By node, and without other conditions, empty nodes
+/// have a row too.
+pub fn totals(
+    tables: &Tables,
+    samples: &Samples,
+    group: UsageGroup,
+    selection: &Selection<'_>,
+) -> GetUsageResponse {
+    let mut rows: BTreeMap<&str, UsageRow> = BTreeMap::new();
+    let mut obstacles: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    let mut note_obstacle = |node| {
+        if let Some(obstacle) = samples.obstacle(node) {
+            obstacles.entry(obstacle).or_default().insert(names::hostname(node));
+        }
+    };
+    let is_selected_node = |node: &Node| selection.node.is_none_or(|only| only.id == node.id);
+    if group == UsageGroup::Node && selection.services.is_empty() && selection.stack.is_none() {
+        let nodes = tables
+            .all::<Node>()
+            .filter(|node| runs_tasks(node, node.description.as_ref()) && is_selected_node(node));
+        for node in nodes {
+            rows.insert(&node.id, node_row(samples, node));
+            note_obstacle(node);
+        }
+    }
+    let tasks: Box<dyn Iterator<Item = &Task>> = match &selection.services[..] {
+        [] => Box::new(tables.all::<Task>().map(|task| &**task)),
+        services => {
+            Box::new(services.iter().flat_map(|service| containers::tasks_of(tables, service)))
+        }
+    };
+    for task in tasks.filter(|task| {
+        is_running(task)
+            && !is_attachment(task)
+            && selection.stack.is_none_or(|only| only == stack(task))
+    }) {
+        let node = tables.get_text::<Node>(&task.node_id).filter(|node| is_selected_node(node));
+        // The last status of a task on a lost node says nothing.
+        let Some(node) = node.filter(|node| !is_lost(node) || samples.of_node(node).is_some())
+        else {
+            continue;
+        };
+        let key = match group {
+            UsageGroup::Task => &task.id,
+            UsageGroup::Service => &task.service_id,
+            UsageGroup::Stack => stack(task),
+            UsageGroup::Node => &node.id,
+        };
+        let row = rows.entry(key).or_insert_with(|| empty_row(group, samples, task, node));
+        add_resources(row, task, group != UsageGroup::Node);
+        match samples.of_task(tables, task) {
+            Some(usage) => {
+                *row.usage.get_or_insert_default() += usage;
+                row.sampled_tasks += 1;
+            }
+            None => note_obstacle(node),
+        }
+    }
+    let mut rows: Vec<UsageRow> = rows.into_values().collect();
+    rows.sort_by(|one, other| order(one).cmp(&order(other)));
+    let warning = |(why, nodes): (&str, BTreeSet<&str>)| {
+        format!("no usage from {}: {why}", shortened(&Vec::from_iter(nodes)))
+    };
+    GetUsageResponse { rows, warnings: obstacles.into_iter().map(warning).collect() }
+}
+
+/// By name, with slot 2 before slot 10.
+fn order(row: &UsageRow) -> (&str, usize, &str) {
+    let (name, slot) = row.name.split_once('.').unwrap_or((&row.name, ""));
+    (name, slot.len(), slot)
+}
+
+fn stack(task: &Task) -> &str {
+    task.service_annotations
+        .as_ref()
+        .and_then(|annotations| annotations.labels.get(STACK))
+        .map_or("", String::as_str)
+}
+
+fn empty_row(group: UsageGroup, samples: &Samples, task: &Task, node: &Node) -> UsageRow {
+    let service = task.service_annotations.as_ref().map_or("", |annotations| &annotations.name);
+    let (id, name, hostname) = match group {
+        UsageGroup::Node => return node_row(samples, node),
+        UsageGroup::Task => (task.id.as_str(), names::task(task), names::hostname(node)),
+        UsageGroup::Service => (task.service_id.as_str(), service.to_owned(), ""),
+        UsageGroup::Stack => ("", stack(task).to_owned(), ""),
+    };
+    UsageRow {
+        id: id.to_owned(),
+        name,
+        stack: stack(task).to_owned(),
+        hostname: hostname.to_owned(),
+        ..Default::default()
+    }
+}
+
+fn node_row(samples: &Samples, node: &Node) -> UsageRow {
+    let [limit_nano_cpus, limit_memory_bytes] =
+        amounts(node.description.as_ref().and_then(|description| description.resources.as_ref()));
+    UsageRow {
+        id: node.id.clone(),
+        name: names::hostname(node).to_owned(),
+        limit_nano_cpus,
+        limit_memory_bytes,
+        usage: samples.obstacle(node).is_none().then(Default::default),
+        disk: samples.of_node(node).and_then(|report| report.disk.clone()),
+        ..Default::default()
+    }
+}
+
+fn add_resources(row: &mut UsageRow, task: &Task, with_limits: bool) {
+    let resources = task.spec.as_ref().and_then(|spec| spec.resources.as_ref());
+    let reserved = amounts(resources.and_then(|resources| resources.reservations.as_ref()));
+    for (sum, own) in
+        [&mut row.reserved_nano_cpus, &mut row.reserved_memory_bytes].into_iter().zip(reserved)
+    {
+        *sum = sum.saturating_add(own);
+    }
+    if with_limits {
+        let limits = amounts(resources.and_then(|resources| resources.limits.as_ref()));
+        for (sum, own) in
+            [&mut row.limit_nano_cpus, &mut row.limit_memory_bytes].into_iter().zip(limits)
+        {
+            let is_unlimited = own == 0 || *sum == 0 && row.tasks > 0;
+            *sum = if is_unlimited { 0 } else { sum.saturating_add(own) };
+        }
+    }
+    row.tasks += 1;
+}
+
+/// CPU and memory.
+fn amounts(resources: Option<&Resources>) -> [u64; 2] {
+    resources.map_or([0; 2], |resources| {
+        [resources.nano_cpus, resources.memory_bytes].map(|amount| amount.try_into().unwrap_or(0))
+    })
+}

@@ -23,6 +23,8 @@ pub const EXIT_CHANGES: u8 = 10;
 
 /// Exit code of `skep exec` when it cannot tell that of the command; `docker run` uses the same.
 const EXIT_EXEC_FAILED: u8 = 125;
+/// Exit code of `skep exec` when nobody reads its output, as after SIGPIPE.
+const EXIT_BROKEN_PIPE: u8 = 141;
 
 /// The error of a command.
 #[derive(Debug, thiserror::Error)]
@@ -151,7 +153,8 @@ impl Failure {
     pub fn of_exec(self) -> Failure {
         match self {
             Failure::Exited(_) | Failure::Usage(_) => self,
-            failure if failure.is_broken_pipe() => failure,
+            // The command was cut off, so its result is unknown.
+            failure if failure.is_broken_pipe() => Failure::Exited(EXIT_BROKEN_PIPE),
             failure => Failure::Exec(Box::new(failure)),
         }
     }

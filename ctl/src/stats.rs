@@ -47,7 +47,7 @@ enum Group {
   skep stats web db
   skep stats --by node --no-stream --format json")]
 pub struct Stats {
-    /// What a row adds up [default: service, or task if services are named]
+    /// Add up the tasks by this [default: service, or task if services are named]
     #[arg(long, value_name = "GROUP")]
     by: Option<Group>,
     /// Count only the tasks of this stack

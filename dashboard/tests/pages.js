@@ -180,6 +180,34 @@ async function timeRange(page) {
   await page.getByText('No events in this period.').waitFor();
 }
 
+/** Simulated workers report no usage, so the page gets the history from here. @param {Page} page */
+async function usage(page) {
+  const id = skep('service', 'inspect', '--format={{.ID}}', 'web').trim();
+  await visit(page, `/services/${id}`);
+  await page.getByText('No samples yet.').waitFor();
+  const point = (/** @type {number} */ age) => ({
+    Time: new Date(Date.now() - age * 10_000).toISOString(),
+    NanoCPUs: 3e8 + 1e7 * (age % 7),
+    MemoryBytes: 200 * 2 ** 20,
+    ReceiveBytesPerSecond: 1e4 * (age % 5),
+    SendBytesPerSecond: 5e4,
+    ReadBytesPerSecond: 0,
+    WriteBytesPerSecond: 0,
+  });
+  const out = Array.from({ length: 60 }, (_, age) => JSON.stringify(point(age))).join('\n');
+  await page.route('**/api/run', (route) =>
+    route.request().postData()?.includes('--history')
+      ? route.fulfill({ json: { code: 0, out, err: '' } })
+      : route.fallback(),
+  );
+  await page.reload();
+  const axis = (/** @type {string} */ name) => page.locator('.plot', { hasText: name }).locator('.value-axis');
+  await axis('CPUs').getByText('0.40').waitFor();
+  await axis('Memory').getByText('256 MiB').waitFor();
+  if (process.env.SHOT) await page.screenshot({ path: process.env.SHOT, fullPage: true });
+  await page.unroute('**/api/run');
+}
+
 /** A page whose scripts do not arrive says what to do. @param {Page} page */
 async function failedLoad(page) {
   await page.route('**/web/live.js', (route) => route.abort(), { times: 1 });
@@ -191,6 +219,7 @@ async function failedLoad(page) {
 
 await inBrowser(async (page, browser) => {
   await serviceLife(page);
+  await usage(page);
   await markup(page);
   await links(page);
   await keyboard(page);

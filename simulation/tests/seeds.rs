@@ -13,7 +13,7 @@ fn run(args: &[&str]) -> String {
 
 #[test]
 fn random_histories_keep_all_invariants() {
-    let text = run(&["--first", "100", "--seeds", "1000", "--cpu-time", "45"]);
+    let text = run(&["--first", "101", "--seeds", "1000", "--cpu-time", "45"]);
     assert!(text.contains(" 0 failed"), "{text}");
 }
 

@@ -4,7 +4,7 @@ use std::iter;
 
 use bytes::Bytes;
 use futures::stream;
-use skep_proto::skep::{BackupFacts, RestoreBackupRequest, RestoreOptions};
+use skep_proto::skep::{BackupFacts, ListUsersRequest, RestoreBackupRequest, RestoreOptions};
 use tonic::Request;
 
 use super::{BackupFile, inspect::summary, selected, selector::Selector};
@@ -103,6 +103,18 @@ impl Restore {
             eprintln!(
                 "Warning: workers on other machines look for a manager at {}, and this one is at {addr}. Start a manager at one of those addresses, or let the workers leave and join again.",
                 one_line(&addresses(&facts))
+            );
+        }
+        let users = session
+            .connection
+            .users()
+            .list_users(session.connection.request(ListUsersRequest::default()))
+            .await;
+        if users.is_ok_and(|users| {
+            users.get_ref().users.iter().any(|user| !user.credentials.is_empty())
+        }) {
+            eprintln!(
+                "Warning: users have the roles and credentials of the backup, also those that were revoked since. Check them with 'skep user ls'."
             );
         }
         next_steps(&facts, &restored.node_id).iter().try_for_each(|line| session.output.line(line))

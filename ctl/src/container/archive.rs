@@ -4,9 +4,13 @@ use std::{
     ffi::OsStr,
     fs,
     io::{self, Read, Write},
-    os::unix::fs::FileTypeExt as _,
+    os::unix::fs::{FileTypeExt as _, PermissionsExt as _},
     path::Path,
 };
+
+use tar::EntryType;
+
+use crate::errors::one_line;
 
 /// Writes an archive of `source`, which is called `name` in it. Links stay links, and sockets are left out.
 pub fn pack(source: &Path, name: &Path, archive: impl Write) -> io::Result<()> {
@@ -42,18 +46,50 @@ pub fn unpack(mut archive: impl Read, root: Option<&OsStr>, target: &Path) -> io
         target.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     // Within the target's file system, which may be a mount of its own.
     let home = if is_folder(target) { target } else { parent };
-    let staging = tempfile::Builder::new()
-        .prefix(".skep-cp-")
-        .tempdir_in(home)
-        .map_err(|error| at(home)(error.kind().into()))?;
+    if !home.is_dir() {
+        return Err(at(home)(io::Error::other("there is no such folder; create it first")));
+    }
+    let staging = tempfile::Builder::new().prefix(".skep-cp-").tempdir_in(home);
+    let staging = staging.map_err(|error| at(home)(error.kind().into()))?;
     let unpacked = staging.path().join("files");
     fs::create_dir(&unpacked)?;
-    tar::Archive::new(&mut archive).unpack(&unpacked)?;
+    let result = unpack_entries(&mut archive, &unpacked);
+    make_folders_writable(&unpacked)?;
+    result?;
     io::copy(&mut archive, &mut io::sink())?;
     let source = root.map_or(unpacked.clone(), |root| unpacked.join(root));
     fs::symlink_metadata(&source)
         .map_err(|_| io::Error::other("the archive lacks what was asked for"))?;
     move_into_place(&source, target)
+}
+
+/// Folders get their modes last, which may forbid writing.
+fn unpack_entries(archive: impl Read, into: &Path) -> io::Result<()> {
+    let (mut archive, mut folders) = (tar::Archive::new(archive), Vec::new());
+    for entry in archive.entries()? {
+        let mut entry = entry?;
+        match entry.header().entry_type() {
+            EntryType::Directory => folders.push(entry),
+            EntryType::Fifo | EntryType::Char | EntryType::Block => {
+                eprintln!(
+                    "Warning: {} is a pipe or a device, and is not copied",
+                    one_line(&entry.path()?.to_string_lossy())
+                );
+            }
+            _ => drop(entry.unpack_in(into)?),
+        }
+    }
+    folders.into_iter().rev().try_for_each(|mut folder| folder.unpack_in(into).map(drop))
+}
+
+/// Otherwise only root could move them, or remove them after a failure.
+fn make_folders_writable(path: &Path) -> io::Result<()> {
+    let found = fs::symlink_metadata(path)?;
+    if !found.is_dir() {
+        return Ok(());
+    }
+    fs::set_permissions(path, fs::Permissions::from_mode(found.permissions().mode() | 0o700))?;
+    fs::read_dir(path)?.try_for_each(|entry| make_folders_writable(&entry?.path()))
 }
 
 fn move_into_place(source: &Path, target: &Path) -> io::Result<()> {
@@ -81,7 +117,7 @@ fn at(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
 
 #[cfg(test)]
 mod tests {
-    use tar::EntryType::{self, Directory, Link, Regular, Symlink};
+    use tar::EntryType::{Directory, Link, Regular, Symlink};
 
     use super::*;
 
@@ -94,7 +130,7 @@ mod tests {
             header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
             header.as_old_mut().linkname[..link.len()].copy_from_slice(link.as_bytes());
             header.set_entry_type(*kind);
-            header.set_mode(0o4755);
+            header.set_mode(0o4555);
             header.set_size(data.len() as u64);
             header.set_cksum();
             builder.append(&header, data.as_bytes()).unwrap();
@@ -146,6 +182,24 @@ mod tests {
             );
             fs::remove_dir_all(&target).unwrap();
         }
+    }
+
+    #[test]
+    fn folders_are_writable_and_pipes_are_left_out() {
+        let dir = tempfile::tempdir().unwrap();
+        let (target, entries) = (
+            dir.path().join("copy"),
+            [
+                (Directory, "data", ""),
+                (EntryType::Fifo, "data/pipe", ""),
+                (Regular, "data/file", ""),
+            ],
+        );
+        unpack(&*archive(&entries), Some("data".as_ref()), &target).unwrap();
+        assert_eq!(
+            (names(&target), fs::metadata(&target).unwrap().permissions().mode() & 0o777),
+            (vec!["file".into()], 0o755)
+        );
     }
 
     #[test]

@@ -21,12 +21,16 @@ use skep_client::{
 use skep_proto::skep::{
     ContainerCall, ContainerOperation as Operation, TaskContainer, container_frame::Kind,
 };
-use tokio::{sync::mpsc, task::spawn_blocking};
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    sync::mpsc,
+    task::spawn_blocking,
+};
 use tonic::{Code, Status};
 
 use super::{archive, broken, described, find};
 use crate::{
-    console::{Stream, interrupted},
+    console::Stream,
     errors::{Failure, one_line},
     output::bytes,
     session::Session,
@@ -79,6 +83,11 @@ impl Copy {
                         .into(),
                 )),
             };
+        if !is_upload && Path::new(path).ends_with("..") {
+            return Err(Failure::Usage(format!(
+                "{path} ends with '..'; write the name of that folder"
+            )));
+        }
         let (container, count) = find(&session.connection, subject).await?;
         if count > 1 && is_upload {
             eprintln!(
@@ -165,8 +174,11 @@ impl Transfer {
         };
         let received = tokio::select! {
             received = receiving => received,
-            () = interrupted() => Err(Failure::Invalid("interrupted; nothing was copied".into())),
+            Ok(()) = stop_signal() => Err(Failure::Invalid("interrupted; nothing was copied".into())),
         };
+        if received.is_err() && local == "-" {
+            return received;
+        }
         // It removes what it has unpacked if the end is missing.
         let unpacked = unpacking.await.map_err(io::Error::other).and_then(|unpacked| unpacked);
         received?;
@@ -259,6 +271,15 @@ impl Transfer {
             ..ContainerCall::new(&self.container.task_id, operation)
         }
     }
+}
+
+/// Resolves at Ctrl-C, SIGTERM or SIGHUP.
+async fn stop_signal() -> io::Result<()> {
+    let [interrupt, terminate, hangup] =
+        [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
+    let mut signals = [interrupt?, terminate?, hangup?];
+    futures::future::select_all(signals.iter_mut().map(|signal| Box::pin(signal.recv()))).await;
+    Ok(())
 }
 
 /// The folder of a path in a container that ends with `name`.

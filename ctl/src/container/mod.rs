@@ -28,7 +28,7 @@ async fn find_all(connection: &Connection, given: &str) -> Result<Vec<TaskContai
     match (found.containers.len(), found.service_id.is_empty()) {
         (0, true) => Err(Failure::NotFound { noun: "service", name: name.to_owned() }),
         (0, false) => Err(Failure::Invalid(format!(
-            "{given} has no running task; see 'skep service ps {name}'"
+            "{given} has no running task; 'skep service ps {name}' shows the IDs of those that have ended"
         ))),
         (count @ 2.., true) => {
             Err(Failure::Ambiguous { noun: "task", name: given.to_owned(), count })

@@ -66,7 +66,7 @@ async fn troubles(connection: &Connection, task_id: Option<&String>) -> Vec<Stri
     let container: Value =
         answer.and_then(|(_, body)| serde_json::from_slice(&body).ok()).unwrap_or_default();
     let state = &container["State"];
-    let oom = (state["OOMKilled"] == true)
+    let oom = (state["OOMKilled"] == true || container["HasOOMEvent"] == true)
         .then(|| "a process was killed for lack of memory (OOM); raise --limit-memory".to_owned());
     let check = state["Health"]["Log"]
         .as_array()

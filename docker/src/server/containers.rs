@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use axum::{
+    Router,
     body::Body,
-    extract::{FromRequest as _, Request},
+    extract::{FromRequest as _, Request, State},
     response::Response,
+    routing::{get, head, post},
 };
 use futures::StreamExt as _;
 use http::{
-    HeaderName, HeaderValue, Method, StatusCode, Uri,
+    HeaderName, HeaderValue, StatusCode,
     header::{CONNECTION, UPGRADE},
 };
 use parking_lot::Mutex;
@@ -17,8 +19,14 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_client::containers::{self, FrameSender};
 use skep_proto::skep::{
-    ContainerCall, ContainerOperation as Operation, ExecOptions, ListContainersRequest,
-    container_frame::Kind, list_containers_request::Subject,
+    ContainerCall,
+    ContainerOperation::{
+        self as Operation, CreateExec, GetArchive, Inspect, InspectExec, Logs, PutArchive,
+        ResizeExec, StartExec, StatPath, Stats,
+    },
+    ExecOptions, ListContainersRequest,
+    container_frame::Kind,
+    list_containers_request::Subject,
 };
 
 use super::{
@@ -27,41 +35,62 @@ use super::{
     connection::Hijacked,
     engine::{self, RequestedVersion},
     error::ApiError,
+    local,
 };
 use crate::json;
 
 /// Between the task and the engine's ID in the ID of an exec. So any manager finds the exec, and none keeps a table.
 const EXEC_ID_SEPARATOR: char = '-';
 
-/// The call that a request stands for; `None` if it is not for the container of a task, or for one of the paired engine.
-pub async fn call_for(
-    context: &Context,
-    method: &Method,
-    uri: &Uri,
-) -> Result<Option<ContainerCall>, ApiError> {
-    let path: Vec<&str> = uri.path().split('/').skip(1).collect();
-    let [kind, id, action] = path[..] else { return Ok(None) };
-    let operation = match (method.as_str(), kind, action) {
-        ("GET", "containers", "json") => Operation::Inspect,
-        ("GET", "containers", "logs") => Operation::Logs,
-        ("GET", "containers", "stats") => Operation::Stats,
-        ("HEAD", "containers", "archive") => Operation::StatPath,
-        ("GET", "containers", "archive") => Operation::GetArchive,
-        ("PUT", "containers", "archive") => Operation::PutArchive,
-        ("POST", "containers", "exec") => Operation::CreateExec,
-        ("POST", "exec", "start") => Operation::StartExec,
-        ("POST", "exec", "resize") => Operation::ResizeExec,
-        ("GET", "exec", "json") => Operation::InspectExec,
-        _ => return Ok(None),
+pub(super) fn routes() -> Router<Arc<Context>> {
+    let of = |operation| {
+        move |context: State<Arc<Context>>, request: Request| route(context, request, operation)
     };
-    let call = match kind {
-        "exec" => id.split_once(EXEC_ID_SEPARATOR).map(|(task_id, exec_id)| ContainerCall {
-            exec_id: exec_id.to_owned(),
-            ..ContainerCall::new(task_id, operation)
-        }),
-        _ => call_for_container(context, id, operation).await?,
+    let [inspect, logs, stats, stat, download, upload, create, start, resize, inspect_exec] = [
+        Inspect,
+        Logs,
+        Stats,
+        StatPath,
+        GetArchive,
+        PutArchive,
+        CreateExec,
+        StartExec,
+        ResizeExec,
+        InspectExec,
+    ]
+    .map(of);
+    Router::new()
+        .route("/containers/{id}/json", get(inspect))
+        .route("/containers/{id}/logs", get(logs))
+        .route("/containers/{id}/stats", get(stats))
+        .route("/containers/{id}/archive", head(stat).get(download).put(upload))
+        .route("/containers/{id}/exec", post(create))
+        .route("/exec/{id}/start", post(start))
+        .route("/exec/{id}/resize", post(resize))
+        .route("/exec/{id}/json", get(inspect_exec))
+}
+
+/// What is not for the container of a task, or is for one of the paired engine, goes to `local`.
+async fn route(
+    context: State<Arc<Context>>,
+    request: Request,
+    operation: Operation,
+) -> Result<Response, ApiError> {
+    // Still encoded, as the paired engine needs it.
+    let id = request.uri().path().split('/').nth(2).unwrap_or_default().to_owned();
+    let call = match operation {
+        StartExec | ResizeExec | InspectExec => {
+            id.split_once(EXEC_ID_SEPARATOR).map(|(task_id, exec_id)| ContainerCall {
+                exec_id: exec_id.to_owned(),
+                ..ContainerCall::new(task_id, operation)
+            })
+        }
+        _ => call_for_container(&context, &id, operation).await?,
     };
-    Ok(call.map(|call| ContainerCall { query: uri.query().unwrap_or_default().to_owned(), ..call }))
+    match call {
+        Some(call) => answer(&context, call, request).await,
+        None => local::answer(context, request).await,
+    }
 }
 
 async fn call_for_container(
@@ -84,7 +113,7 @@ async fn call_for_container(
     };
     match &found.get_ref().containers[..] {
         [] => Ok(None),
-        [one] if one.is_restricted && operation == Operation::Inspect => {
+        [one] if one.is_restricted && operation == Inspect => {
             Ok(Some(ContainerCall::new(&one.task_id, Operation::State)))
         }
         [one] => Ok(Some(ContainerCall::new(&one.task_id, operation))),
@@ -93,7 +122,7 @@ async fn call_for_container(
 }
 
 /// Makes the call, and returns the response of the node's engine.
-pub async fn answer(
+async fn answer(
     context: &Context,
     mut call: ContainerCall,
     request: Request,
@@ -104,15 +133,16 @@ pub async fn answer(
         .get()
         .map(|RequestedVersion(version)| version.to_string())
         .unwrap_or_default();
+    call.query = request.uri().query().unwrap_or_default().to_owned();
     let is_upgrade = request.headers().contains_key(UPGRADE);
     let mut archive = None;
     match operation {
-        Operation::CreateExec | Operation::StartExec => {
+        CreateExec | StartExec => {
             call.exec = Some(
                 json::read::<ExecBody>(&RequestBody::from_request(request, &()).await?.0)?.into(),
             );
         }
-        Operation::PutArchive => archive = Some(request.into_body()),
+        PutArchive => archive = Some(request.into_body()),
         _ => {}
     }
     let (sender, mut receiver) =
@@ -146,7 +176,7 @@ pub async fn answer(
         response
             .extensions_mut()
             .insert(Hijacked::Container(Arc::new(Mutex::new(Some((sender, receiver))))));
-    } else if operation == Operation::CreateExec && status.is_success() {
+    } else if operation == CreateExec && status.is_success() {
         let created: Value =
             serde_json::from_slice(&receiver.body().await.map_err(ApiError::of_daemon)?)
                 .unwrap_or_default();

@@ -10,7 +10,7 @@ use axum::{
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::{Context, containers, error::ApiError, reply::Json};
+use super::{Context, error::ApiError, reply::Json};
 
 pub const NO_ENGINE: &str = "this is the control plane of a swarm: containers and images belong to the Docker Engine of a \
     node. Ask that one, as in docker -H ssh://NODE, or start skepd with --engine unix:///var/run/docker.sock";
@@ -20,9 +20,6 @@ pub async fn answer(
     State(context): State<Arc<Context>>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    if let Some(call) = containers::call_for(&context, request.method(), request.uri()).await? {
-        return containers::answer(&context, call, request).await;
-    }
     if let Some(engine) = &context.engine {
         return engine.pass(request).await;
     }

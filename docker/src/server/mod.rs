@@ -104,6 +104,7 @@ impl Server {
             .route("/events", get(events::events))
             .route("/info", get(info::info))
             .route("/version", get(system::version))
+            .merge(containers::routes())
             .merge(distribution::routes())
             .merge(logs::routes())
             .merge(networks::routes())

@@ -78,23 +78,28 @@ pub fn replicas(spec: &ServiceSpec) -> Option<u64> {
     }
 }
 
-/// Gives an autoscaled spec the `current` replicas in place of its own, within its limits. Its own count only if one of the two
-/// is 0, which stops or starts the service.
+/// Gives an autoscaled spec the `current` replicas in place of its own, within its limits. Deployments and rollbacks do that.
 pub fn keep_replicas(spec: &mut ServiceSpec, current: Option<u64>) {
     if let (Ok(Some(policy)), Some(Mode::Replicated(mode))) =
         (AutoscalePolicy::of(spec), &mut spec.mode)
     {
-        mode.replicas = policy.limit(
-            current.filter(|current| *current > 0 && mode.replicas > 0).unwrap_or(mode.replicas),
-        );
+        mode.replicas = policy.limit(current.unwrap_or(mode.replicas));
     }
+}
+
+/// The same for an update. Its own replicas count if it scales to 0 or from 0, which stops or starts the service.
+pub fn keep_replicas_in_update(spec: &mut ServiceSpec, current: Option<u64>) {
+    let kept = current.filter(|current| *current > 0 && replicas(spec) != Some(0));
+    keep_replicas(spec, kept);
 }
 
 /// Says why an update from `stored` to `sent` does not change the replicas as it asks.
 pub fn ignored_replicas(stored: &ServiceSpec, sent: &ServiceSpec) -> Option<String> {
     let mut kept = sent.clone();
-    keep_replicas(&mut kept, replicas(stored));
-    let count = replicas(&kept).filter(|_| sent.mode != kept.mode && sent.mode != stored.mode)?;
+    keep_replicas_in_update(&mut kept, replicas(stored));
+    let count = replicas(&kept).filter(|_| {
+        sent.mode != kept.mode && sent.mode != stored.mode && replicas(stored) != Some(0)
+    })?;
     Some(format!(
         "the autoscaler sets the replicas of this service, now to {count}; change {AUTOSCALE_MIN} or {AUTOSCALE_MAX} instead"
     ))
@@ -206,11 +211,11 @@ mod tests {
             [(Some(4), 1, 4), (Some(9), 1, 5), (Some(4), 0, 0), (Some(0), 3, 3), (None, 1, 2)]
         {
             let mut spec = spec(sent, "min=2 max=5 cpu=1");
-            keep_replicas(&mut spec, current);
+            keep_replicas_in_update(&mut spec, current);
             assert_eq!(replicas(&spec), Some(expected), "{current:?} to {sent}");
         }
         let mut plain = spec(1, "");
-        keep_replicas(&mut plain, Some(4));
+        keep_replicas_in_update(&mut plain, Some(4));
         assert_eq!(replicas(&plain), Some(1));
     }
 }

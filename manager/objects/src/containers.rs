@@ -60,20 +60,16 @@ pub fn tasks_of<'t>(
 }
 
 /// The tasks that `SERVICE`, `SERVICE.SLOT` or `SERVICE.NODE` means, with that service: those that have a container and have
-/// not ended, the most useful first. Otherwise the tasks whose ID begins with `given`.
+/// not ended, the most useful first. Otherwise the tasks whose ID begins with `given`, or whose container it names.
 pub fn by_task<'t>(tables: &'t Tables, given: &str) -> (Option<&'t Service>, Vec<&'t Task>) {
     let (name, slot) =
         given.split_once('.').map_or((given, None), |(name, slot)| (name, Some(slot)));
-    let Some(service) = service(tables, name) else {
-        let is_prefix = !given.is_empty();
-        return (
-            None,
-            tables
-                .find::<Task>(By::IdPrefix(given.to_owned()))
-                .filter(|_| is_prefix)
-                .map(|task| &**task)
-                .collect(),
-        );
+    let is_container_name =
+        slot.is_some_and(|slot| slot.contains('.')) && !by_container(tables, given).is_empty();
+    let Some(service) = service(tables, name).filter(|_| !is_container_name) else {
+        let by_id =
+            tables.find::<Task>(By::IdPrefix(given.to_owned())).filter(|_| !given.is_empty());
+        return (None, by_id.map(|task| &**task).chain(by_container(tables, given)).collect());
     };
     let is_meant = |task: &Task, slot: &str| match slot.parse::<u64>() {
         Ok(number) if task.slot > 0 => task.slot == number,

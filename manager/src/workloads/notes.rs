@@ -8,7 +8,7 @@ use skep_input::duration::duration_text;
 use skep_objects::{
     autoscale::{self, AutoscalePolicy},
     canary::CanaryPolicy,
-    names,
+    cluster, labels, names,
     node::is_lost,
     service::drain_delay,
     sticky::{is_sticky, may_lose_data},
@@ -28,6 +28,13 @@ use skep_store::{By, Tables};
 pub fn warnings(tables: &Tables, spec: &ServiceSpec) -> Vec<String> {
     let mut found = warnings::of_spec(spec);
     found.extend(may_lose_data(tables, spec).then(|| warnings::MAY_LOSE_DATA.to_owned()));
+    let has_prometheus = || {
+        cluster::get(tables)
+            .is_some_and(|own| cluster::label(own, cluster::PROMETHEUS_URL_LABEL).is_some())
+    };
+    if labels::text(spec, labels::AUTOSCALE_QUERY).is_some() && !has_prometheus() {
+        found.push("the query for autoscaling needs a Prometheus; set it with 'skep swarm update --prometheus-url'".to_owned());
+    }
     found
 }
 
@@ -111,7 +118,7 @@ fn autoscaling(policy: &AutoscalePolicy, spec: &ServiceSpec) -> String {
 /// Why the autoscaler leaves a service as it is for lack of data, if it does.
 pub fn autoscale_hold(tables: &Tables, service: &Service) -> Option<String> {
     let spec = service.spec.as_ref().filter(|spec| autoscale::replicas(spec) > Some(0))?;
-    skep_objects::labels::text(spec, skep_objects::labels::AUTOSCALE_MAX)?;
+    labels::text(spec, labels::AUTOSCALE_MAX)?;
     Some(skep_resources::autoscaling::get(tables, &service.id).hold).filter(|why| !why.is_empty())
 }
 

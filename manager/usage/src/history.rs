@@ -107,6 +107,7 @@ mod tests {
         );
         assert_eq!(history.of("1").last().unwrap().usage.unwrap().memory_bytes, 7);
         (150..900).for_each(|step| add(step, &ids[..1]));
-        assert_eq!((history.0.lock().len(), history.of("0").len()), (1, POINTS_MAX));
+        assert_eq!(history.0.lock().len(), 1);
+        assert_eq!(history.of("0").len(), POINTS_MAX);
     }
 }

@@ -1,6 +1,9 @@
 //! Answers one call of a manager. It reaches only the container of the task that it names, and that container's execs.
 
-use std::future::pending;
+use std::{
+    future::pending,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use axum::{body::Body, response::Response};
 use futures::StreamExt as _;
@@ -25,6 +28,9 @@ use tonic::{Status, transport::Channel};
 
 use super::{forward, request, sampler::ENGINE_STOPPED};
 use crate::socket_mounts::TASK_LABEL;
+
+/// The engine answers from memory.
+const EVENTS_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub struct Answerer {
@@ -77,7 +83,7 @@ impl Answerer {
                 .await;
             }
             Operation::State => {
-                let state = json!({ "Id": container["Id"], "Name": container["Name"], "State": container["State"], "Config": { "Tty": container["Config"]["Tty"] } });
+                let state = json!({ "Id": container["Id"], "Name": container["Name"], "State": container["State"], "HasOOMEvent": self.has_oom_event(container_id).await, "Config": { "Tty": container["Config"]["Tty"] } });
                 axum::response::IntoResponse::into_response(axum::Json(state))
             }
             Operation::PutArchive => {
@@ -136,6 +142,21 @@ impl Answerer {
             return Err(Status::permission_denied("the exec is not one of the task"));
         }
         Ok(container)
+    }
+
+    /// Older engines set `OOMKilled` only when the container ends. They remember their last 256 events.
+    async fn has_oom_event(&self, container_id: &str) -> bool {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let filters =
+            format!("%7B%22event%22:[%22oom%22],%22container%22:[%22{container_id}%22]%7D");
+        let events = self
+            .engine
+            .call(
+                engine::get(&format!("/events?since=1&until={now}&filters={filters}")),
+                EVENTS_TIMEOUT,
+            )
+            .await;
+        events.is_ok_and(|events| !events.is_empty())
     }
 
     async fn inspect(&self, kind: &str, id: &str) -> Result<Value, Status> {

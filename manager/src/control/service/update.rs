@@ -137,7 +137,7 @@ fn allowed(own: &ServiceSpec, given: &ServiceSpec) -> Result<(), ControlError> {
 pub(super) fn advanced(old: &Service, spec: &ServiceSpec) -> Result<Service, ControlError> {
     allowed(&old.spec.clone().unwrap_or_default(), spec)?;
     let mut spec = spec.clone();
-    autoscale::keep_replicas(&mut spec, old.spec.as_ref().and_then(autoscale::replicas));
+    autoscale::keep_replicas_in_update(&mut spec, old.spec.as_ref().and_then(autoscale::replicas));
     Ok(Service {
         spec: Some(spec),
         spec_version: Some(seen_version(old)),
@@ -169,7 +169,8 @@ fn roll_back(service: &mut Service, now: Timestamp) -> Result<(), ControlError> 
     mem::swap(&mut service.spec_version, &mut service.previous_spec_version);
     keep_sticky(service);
     if let (Some(left), Some(restored)) = (&service.previous_spec, &mut service.spec) {
-        autoscale::keep_replicas(restored, autoscale::replicas(left));
+        // A rollback undoes scaling to 0.
+        autoscale::keep_replicas(restored, autoscale::replicas(left).filter(|count| *count > 0));
     }
     // A job has no rolling update that could end this state. It just runs again.
     let is_job = service.spec.as_ref().is_some_and(is_job_spec);

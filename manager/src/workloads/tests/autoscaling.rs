@@ -99,7 +99,13 @@ async fn deployments_and_rollbacks_keep_the_count() {
     world.update("web", |spec| scale(spec, 0)).await;
     *world.metric.lock() = vec![600.0];
     pass(60).await;
-    assert_eq!(world.replicas("web"), 0);
+    world.succeed(&stack("app:3")).await;
+    assert_eq!(world.replicas("web"), 0, "it was stopped on purpose");
+    world.metric.lock().clear();
+    world.update("web", |spec| scale(spec, 3)).await;
+    pass(10).await;
+    world.succeed(&world::rollback()).await;
+    assert_eq!(world.replicas("web"), 3);
 }
 
 #[tokio::test(start_paused = true)]

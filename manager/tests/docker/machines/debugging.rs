@@ -66,6 +66,8 @@ fn commands(machine: &Machine, container: &str) {
     assert_eq!(sums.lines().next(), sums.lines().nth(1));
     let (code, all) = machine.try_sh("skep exec --all shop_web sh -c 'printf \"a\\nb\"; exit 3' 2>/dev/null | sed 's/@.*|//' | sort");
     assert_eq!((code, all.as_str()), (3, "shop_web.1 a\nshop_web.1 b\nshop_web.2 a\nshop_web.2 b"));
+    assert_eq!(machine.try_sh("skep exec shop_web seq 1000000 | head -1"), (141, "1".to_owned()));
+    assert_eq!(machine.sh(&format!("skep exec {container} hostname")), container);
     machine.refuses("skep exec shop_web no-such-program", 126, "no-such-program");
     machine.refuses("skep exec shop_web.9 true", 125, "has no running task");
     machine.refuses("skep exec shop_wbe true", 125, "no such service");
@@ -140,7 +142,10 @@ fn dockers_client(machine: &Machine, container: &str) {
     assert_eq!(machine.sh(&format!("docker logs {container}")), "started");
     let name = machine.sh(&format!("docker inspect --format '{{{{.Name}}}}' {container}"));
     assert_eq!(
-        machine.sh(&format!("docker exec {} hostname", name.trim_start_matches('/'))),
+        machine.sh(&format!(
+            "docker exec {0} true && skep exec {0} hostname",
+            name.trim_start_matches('/')
+        )),
         container
     );
     assert!(machine.sh(&format!("docker stats --no-stream {container}")).contains("shop_web.1"));

@@ -35,10 +35,12 @@ async fn usage_agrees_with_the_engine_and_a_cpu_load_scales_a_service() {
         ),
         "exec sleep 9999",
     );
+    create("parent", &format!("{here} --limit-memory 8M"), "tail /dev/zero; exec sleep 9999");
     create("remote", "--constraint node.role==worker", "exec sleep 9999");
 
     a_node_without_skepd_and_its_owners_choice(manager, worker, &token);
     manager.sh_until("skep service explain greedy", "killed for lack of memory");
+    manager.sh_until("skep service explain parent", "killed for lack of memory");
     manager.sh_until("skep service explain sick", "the health check exited with 1: no database");
     usage_agrees(manager);
 

@@ -204,7 +204,6 @@ async function usage(page) {
   const axis = (/** @type {string} */ name) => page.locator('.plot', { hasText: name }).locator('.value-axis');
   await axis('CPUs').getByText('0.40').waitFor();
   await axis('Memory').getByText('256 MiB').waitFor();
-  if (process.env.SHOT) await page.screenshot({ path: process.env.SHOT, fullPage: true });
   await page.unroute('**/api/run');
 }
 

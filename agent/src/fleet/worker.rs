@@ -100,7 +100,7 @@ impl Worker {
     {
         let (report, reports) = watch::channel(NodeReport::default());
         let dial = Arc::new(connect::Dial::new(self.security.client_config(), PeerName::Manager));
-        // A simulated task has no container, so no manager calls.
+        // A simulated task has no container that could answer a call.
         let config =
             LinkConfig { dial, reports, answer: Arc::new(|_, _, _| Box::pin(async {})), seed };
         let (links, node) = (link::run(self.remotes.watch(), config), self.node.clone());

@@ -36,8 +36,16 @@ impl History {
     pub async fn record(self, store: Store, reports: Reports, clock: Clock) {
         loop {
             tokio::time::sleep(INTERVAL).await;
+            let (history, samples, now) =
+                (self.clone(), reports.samples(), Timestamp::from(clock.now()).seconds);
+            if samples.is_empty() {
+                history.add(now, HashMap::new());
+                continue;
+            }
+            // It reads every task. After a failure a point is missing.
             let view = store.view();
-            self.add(Timestamp::from(clock.now()).seconds, sums(&view, &reports.samples()));
+            let _ =
+                skep_host::spawn_blocking(move || history.add(now, sums(&view, &samples))).await;
         }
     }
 
@@ -71,9 +79,6 @@ impl History {
 }
 
 fn sums<'t>(tables: &'t Tables, samples: &Samples) -> HashMap<&'t str, ResourceUsage> {
-    if samples.is_empty() {
-        return HashMap::new();
-    }
     let reporting = tables.all::<Node>().filter(|node| {
         skep_objects::node::runs_tasks(node, node.description.as_ref())
             && samples.obstacle(node).is_none()

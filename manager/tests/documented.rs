@@ -117,8 +117,11 @@ async fn every_served_metric_is_documented() {
     let undocumented: Vec<_> = served.difference(&documented).collect();
     assert!(undocumented.is_empty(), "docs/metrics.md does not explain {undocumented:?}");
     // Without tasks there is no line for them; the suffix of an info metric is added when it is written.
-    let code =
-        concat!(include_str!("../src/metrics.rs"), include_str!("../src/workloads/metrics.rs"));
+    let code = concat!(
+        include_str!("../src/metrics.rs"),
+        include_str!("../src/workloads/metrics.rs"),
+        include_str!("../src/usage/metrics.rs")
+    );
     let stale: Vec<_> = documented
         .difference(&served)
         .filter(|name| !code.contains(&format!("\"{}\"", name.trim_end_matches("_info"))))

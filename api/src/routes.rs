@@ -59,6 +59,7 @@ const TABLE: &[(&str, Exposure, Exposure)] = &[
     // Forwarded to this manager from another one's control socket.
     ("skep.v1.RaftAdmin/TransferLeadership", Here, Leader),
     ("skep.v1.RaftStream", Here, Absent),
+    ("skep.v1.Lists", Absent, Here),
     ("skep.v1.Moves", Here, Leader),
     ("skep.v1.Networks", Here, Leader),
     ("skep.v1.NodeLinks", Here, Absent),

@@ -28,7 +28,7 @@ use tonic::{
 use crate::errors::Failure;
 
 /// The largest reply taken: a listing of a big cluster is far over gRPC's default of 4 MiB.
-const REPLY_BYTES_MAX: usize = 256 << 20;
+pub const REPLY_BYTES_MAX: usize = 256 << 20;
 
 /// How long a daemon may take to open its socket: it is on this machine, and only one that is frozen does not answer.
 const OPEN_MAX: Duration = Duration::from_secs(5);

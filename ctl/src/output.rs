@@ -1,10 +1,13 @@
 //! What a command prints: tables, JSON, field lists, or identifiers alone.
 
-use std::io::{self, Write};
+use std::{
+    borrow::{Borrow, Cow},
+    io::{self, Write},
+};
 
-use comfy_table::{Table, presets};
 use serde::Serialize;
 use serde_json::Value;
+use unicode_width::UnicodeWidthStr as _;
 
 use crate::{
     console::Stream,
@@ -13,7 +16,9 @@ use crate::{
 };
 
 /// Spaces between two columns.
-const COLUMN_GAP: u16 = 3;
+const COLUMN_GAP: usize = 3;
+/// Lines of a table are written together until they have this size.
+const WRITE_BYTES: usize = 64 << 10;
 
 /// How a command prints what it found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -115,13 +120,37 @@ impl Output {
         rows: &[Value],
         options: &ListOptions,
     ) -> Result<(), Failure> {
+        self.list_values(columns, rows.iter(), options)
+    }
+
+    /// Like [`list`](Self::list), for long listings whose rows have a text for each column.
+    pub fn list_texts<'r>(
+        &mut self,
+        columns: &[Column],
+        rows: impl Iterator<Item = &'r [String]> + Clone,
+        options: &ListOptions,
+    ) -> Result<(), Failure> {
+        if options.format == Format::Table && !options.quiet {
+            return self.grid(&headings(columns), rows);
+        }
+        let fields = || columns.iter().map(|column| column.field);
+        let values = rows.map(|row| Value::from_iter(fields().zip(row.iter().map(String::as_str))));
+        self.list_values(columns, values, options)
+    }
+
+    fn list_values(
+        &mut self,
+        columns: &[Column],
+        mut rows: impl Iterator<Item: Borrow<Value>>,
+        options: &ListOptions,
+    ) -> Result<(), Failure> {
         if options.quiet {
-            return rows.iter().try_for_each(|row| self.line(fields::plain(&row["ID"])));
+            return rows.try_for_each(|row| self.line(fields::plain(&row.borrow()["ID"])));
         }
         match &options.format {
             Format::Table => self.table(columns, rows),
             Format::Fields(names) => self.fields(names, columns, rows),
-            Format::Json => rows.iter().try_for_each(|row| self.line(row.to_string())),
+            Format::Json => rows.try_for_each(|row| self.line(row.borrow().to_string())),
             Format::Template(template) => self.filled_in(template, rows),
         }
     }
@@ -147,17 +176,21 @@ impl Output {
     }
 
     /// Prints rows under headings.
-    pub fn table(&mut self, columns: &[Column], rows: &[Value]) -> Result<(), Failure> {
-        let headings = columns.iter().map(|c| c.heading.to_owned()).collect();
+    pub fn table(
+        &mut self,
+        columns: &[Column],
+        rows: impl IntoIterator<Item: Borrow<Value>>,
+    ) -> Result<(), Failure> {
         let cells = |row: &Value| columns.iter().map(|c| fields::plain(&row[c.field])).collect();
-        self.grid(headings, rows.iter().map(cells).collect())
+        let cells: Vec<Vec<String>> = rows.into_iter().map(|row| cells(row.borrow())).collect();
+        self.grid(&headings(columns), cells.iter().map(Vec::as_slice))
     }
 
     fn fields(
         &mut self,
         names: &[String],
         columns: &[Column],
-        rows: &[Value],
+        rows: impl IntoIterator<Item: Borrow<Value>>,
     ) -> Result<(), Failure> {
         let heading = |name: &String| {
             let known = columns.iter().find(|c| c.field.eq_ignore_ascii_case(name));
@@ -169,27 +202,64 @@ impl Output {
             let cell = |path: &Vec<String>| fields::look_up(row, path).map(fields::plain);
             paths.iter().map(cell).collect::<Result<_, _>>().map_err(unknown_field)
         };
-        let cells = rows.iter().map(cells).collect::<Result<_, _>>()?;
-        self.grid(names.iter().map(heading).collect(), cells)
+        let cells: Vec<_> =
+            rows.into_iter().map(|row| cells(row.borrow())).collect::<Result<_, _>>()?;
+        self.grid(&Vec::from_iter(names.iter().map(heading)), cells.iter().map(Vec::as_slice))
     }
 
-    fn filled_in(&mut self, template: &Template, rows: &[Value]) -> Result<(), Failure> {
-        let mut print = |row| self.line(template.render(row).map_err(unknown_field)?);
-        rows.iter().try_for_each(&mut print)
+    fn filled_in(
+        &mut self,
+        template: &Template,
+        rows: impl IntoIterator<Item: Borrow<Value>>,
+    ) -> Result<(), Failure> {
+        rows.into_iter()
+            .try_for_each(|row| self.line(template.render(row.borrow()).map_err(unknown_field)?))
     }
 
-    fn grid(&mut self, headings: Vec<String>, rows: Vec<Vec<String>>) -> Result<(), Failure> {
-        let mut table = Table::new();
-        table.load_style(presets::NOTHING).set_header(headings);
+    fn grid<'r>(
+        &mut self,
+        headings: &[String],
+        rows: impl Iterator<Item = &'r [String]> + Clone,
+    ) -> Result<(), Failure> {
+        let mut widths: Vec<usize> =
+            headings.iter().map(|heading| width(&visible(heading))).collect();
+        for row in rows.clone() {
+            for (widest, cell) in widths.iter_mut().zip(row) {
+                *widest = width(&visible(cell)).max(*widest);
+            }
+        }
+        let mut text = String::new();
+        append_row(&mut text, headings, &widths);
         for row in rows {
-            // Names come from other machines: nothing in them may drive the terminal.
-            table.add_row(row.iter().map(|cell| visible(cell)).collect::<Vec<_>>());
+            append_row(&mut text, row, &widths);
+            if text.len() >= WRITE_BYTES {
+                self.raw(text.as_bytes())?;
+                text.clear();
+            }
         }
-        for column in table.column_iter_mut() {
-            column.set_padding((0, COLUMN_GAP));
-        }
-        table.lines().try_for_each(|line| self.line(line.trim_end()))
+        self.raw(text.as_bytes())
     }
+}
+
+fn headings(columns: &[Column]) -> Vec<String> {
+    columns.iter().map(|column| column.heading.to_owned()).collect()
+}
+
+fn append_row(text: &mut String, cells: &[String], widths: &[usize]) {
+    let start = text.len();
+    for (cell, widest) in cells.iter().zip(widths) {
+        // Names come from other machines: nothing in them may drive the terminal.
+        let cell = visible(cell);
+        text.push_str(&cell);
+        text.extend(std::iter::repeat_n(' ', widest - width(&cell) + COLUMN_GAP));
+    }
+    text.truncate(start + text[start..].trim_end().len());
+    text.push('\n');
+}
+
+/// The columns of a terminal that visible text takes.
+fn width(text: &str) -> usize {
+    if text.is_ascii() { text.len() } else { text.width() }
 }
 
 /// As many characters of an id as tell it from others for a person.
@@ -201,8 +271,8 @@ pub fn short_id(id: &str) -> &str {
 }
 
 /// A cell's text without what could drive the terminal or break the row; spaces stay.
-fn visible(cell: &str) -> String {
-    if cell.chars().any(char::is_control) { one_line(cell) } else { cell.to_owned() }
+fn visible(cell: &str) -> Cow<'_, str> {
+    if cell.chars().any(char::is_control) { one_line(cell).into() } else { cell.into() }
 }
 
 /// A number of bytes in its largest unit with a digit before the point.
@@ -250,6 +320,22 @@ mod tests {
     fn a_cell_cannot_drive_the_terminal() {
         assert_eq!(visible("host\u{1b}[2J\nroot"), "host [2J root");
         assert_eq!(visible("a  b"), "a  b");
+    }
+
+    #[test]
+    fn columns_are_aligned_by_their_width_on_a_terminal() {
+        let columns = [column("Name", "NAME"), column("Error", "ERROR")];
+        let rows = [["日本語", "a\nb"], ["é", ""]].map(|row| row.map(String::from));
+        let list = |format: &str| {
+            let options = ListOptions { format: format.parse().unwrap(), quiet: false };
+            let rows = rows.iter().map(|row| &row[..]);
+            let (listed, captured) =
+                crate::console::capture(|| Output::stdout().list_texts(&columns, rows, &options));
+            listed.map(|()| String::from_utf8(captured.out).unwrap()).unwrap()
+        };
+        assert_eq!(list("table"), "NAME     ERROR\n日本語   a b\né\n");
+        assert_eq!(list("name,error"), list("table"));
+        assert_eq!(list("json").lines().last(), Some(r#"{"Name":"é","Error":""}"#));
     }
 
     #[test]

@@ -27,15 +27,15 @@ struct Unsent<B, G> {
     /// The rest of the current frame.
     rest: Bytes,
     was_read: bool,
-    has_timer: bool,
+    /// Taken from `body` so far. A short answer needs no timer.
+    bytes: usize,
     _guard: G,
 }
 
 impl<B, G> ExpiringBody<B, G> {
-    /// Wraps a body whose data is ready.
+    /// Wraps a body that does not wait for its data.
     pub fn new(body: B, guard: G) -> Self {
-        let unsent =
-            Unsent { body, rest: Bytes::new(), was_read: false, has_timer: false, _guard: guard };
+        let unsent = Unsent { body, rest: Bytes::new(), was_read: false, bytes: 0, _guard: guard };
         ExpiringBody(Arc::new(Mutex::new(Some(unsent))))
     }
 }
@@ -70,16 +70,18 @@ where
         };
         unsent.was_read = true;
         if unsent.rest.is_empty() {
-            match ready!(Pin::new(&mut unsent.body).poll_frame(cx)) {
-                Some(Ok(frame))
-                    if frame.data_ref().is_some_and(|data| data.len() > PIECE_BYTES) =>
-                {
+            let next = ready!(Pin::new(&mut unsent.body).poll_frame(cx));
+            let data = next.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref());
+            let bytes = data.map_or(0, Bytes::len);
+            if unsent.bytes <= PIECE_BYTES && unsent.bytes + bytes > PIECE_BYTES {
+                tokio::spawn(expire(Arc::downgrade(&self.0)));
+            }
+            unsent.bytes += bytes;
+            match next {
+                Some(Ok(frame)) if bytes > PIECE_BYTES => {
                     unsent.rest = frame.into_data().unwrap_or_default();
                 }
                 other => return Poll::Ready(other.map(|frame| frame.map_err(Into::into))),
-            }
-            if !std::mem::replace(&mut unsent.has_timer, true) {
-                tokio::spawn(expire(Arc::downgrade(&self.0)));
             }
         }
         let piece = Bytes::copy_from_slice(&unsent.rest[..unsent.rest.len().min(PIECE_BYTES)]);

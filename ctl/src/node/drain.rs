@@ -87,7 +87,7 @@ impl Drain {
                 };
                 json!({ "Task": task.name, "Node": task.node, "Data": data })
             };
-            return session.output.table(COLUMNS, &leaving.iter().map(row).collect::<Vec<_>>());
+            return session.output.table(COLUMNS, leaving.iter().map(row));
         }
         warn_of_data(&leaving);
         let node_ids: Vec<String> = nodes.iter().map(|node| node.id.clone()).collect();

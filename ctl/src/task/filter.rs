@@ -56,9 +56,9 @@ impl TaskFilter {
     /// Whether the task passes what the managers did not look at.
     pub fn admits(&self, task: &Task, known: &Names) -> bool {
         let state = task.status.as_ref().map(|s| s.state()).unwrap_or_default();
-        let own = name(task, known);
         (self.states.is_empty() || self.states.contains(&state))
-            && (self.names.is_empty() || self.names.iter().any(|n| own.starts_with(n.as_str())))
+            && (self.names.is_empty()
+                || self.names.iter().any(|n| name(task, known).starts_with(n.as_str())))
     }
 }
 

@@ -4,34 +4,41 @@ use std::cmp::Reverse;
 
 use skep_proto::swarmkit::Task;
 
-/// Puts tasks in the order of their services, slots and nodes, the newest of each first. Gives for each task whether it
-/// stands below another of the same slot.
-pub fn in_order(tasks: &mut [Task], service_name: impl Fn(&Task) -> String) -> Vec<bool> {
-    tasks.sort_by_cached_key(|task| {
-        let created = task.meta.as_ref().and_then(|m| m.created_at).map(|t| (t.seconds, t.nanos));
-        (
-            service_name(task),
-            task.service_id.clone(),
-            task.slot,
-            place(task).to_owned(),
-            // What still ought to run stands above what was told to end at the same instant.
-            Reverse(created.unwrap_or_default()),
-            task.desired_state,
-            task.id.clone(),
-        )
-    });
-    let below = |pair: &[Task]| {
-        let [above, task] = pair else { return false };
-        !task.service_id.is_empty()
-            && (&above.service_id, above.slot, place(above))
-                == (&task.service_id, task.slot, place(task))
-    };
-    std::iter::once(false).chain(tasks.windows(2).map(below)).take(tasks.len()).collect()
+/// Where a task stands: in the order of services, slots and nodes, the newest of each first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    slot: Slot,
+    created: Reverse<(i64, i32)>,
+    /// What still ought to run stands above what was told to end at the same instant.
+    desired_state: i32,
+    id: String,
 }
 
-/// A task of a global service has no slot and is told from others by its node.
-fn place(task: &Task) -> &str {
-    if task.slot == 0 { &task.node_id } else { "" }
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Slot {
+    service_name: String,
+    service_id: String,
+    number: u64,
+    /// A task of a global service has no slot and is told from others by its node.
+    node_id: String,
+}
+
+impl Position {
+    pub fn of(task: Task, service_name: String) -> Position {
+        let created = task.meta.and_then(|meta| meta.created_at).unwrap_or_default();
+        let node_id = if task.slot == 0 { task.node_id } else { String::new() };
+        Position {
+            slot: Slot { service_name, service_id: task.service_id, number: task.slot, node_id },
+            created: Reverse((created.seconds, created.nanos)),
+            desired_state: task.desired_state,
+            id: task.id,
+        }
+    }
+
+    /// Whether both tasks are of one slot.
+    pub fn shares_slot(&self, other: &Position) -> bool {
+        !self.slot.service_id.is_empty() && self.slot == other.slot
+    }
 }
 
 #[cfg(test)]
@@ -55,7 +62,7 @@ mod tests {
 
     #[test]
     fn the_newest_of_a_slot_stands_above_its_history() {
-        let mut tasks = vec![
+        let tasks = [
             task("old", "web", 1, "n1", 10),
             task("two", "web", 2, "n1", 12),
             task("new", "web", 1, "n2", 20),
@@ -63,8 +70,11 @@ mod tests {
             task("g-n1-old", "every", 0, "n1", 5),
             task("g-n1", "every", 0, "n1", 6),
         ];
-        let below = in_order(&mut tasks, |t| t.service_id.clone());
-        let shown: Vec<_> = tasks.iter().zip(below).map(|(t, b)| (t.id.as_str(), b)).collect();
+        let mut tasks = tasks.map(|task| Position::of(task.clone(), task.service_id));
+        tasks.sort();
+        let is_below = |at: usize| at > 0 && tasks[at].shares_slot(&tasks[at - 1]);
+        let shown: Vec<_> =
+            (0..tasks.len()).map(|at| (tasks[at].id.as_str(), is_below(at))).collect();
         let expected = [
             ("g-n1", false),
             ("g-n1-old", true),
@@ -74,6 +84,5 @@ mod tests {
             ("two", false),
         ];
         assert_eq!(shown, expected);
-        assert!(in_order(&mut [], |_| String::new()).is_empty());
     }
 }

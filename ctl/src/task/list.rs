@@ -1,6 +1,6 @@
 //! Tasks as a listing shows them, in Docker's columns.
 
-use serde_json::{Value, json};
+use futures::TryStreamExt as _;
 use skep_proto::{
     moves::TaskMove,
     swarmkit::{Task, list_tasks_request::Filters, task_spec::Runtime},
@@ -8,13 +8,12 @@ use skep_proto::{
 
 use super::{
     filter::TaskFilter,
-    history::in_order,
+    history::Position,
     names::{Names, name},
-    query::list,
+    query::brief_pages,
 };
 use crate::{
     errors::Failure,
-    fields,
     output::{Column, Format, ListOptions, column, short_id},
     service::ports,
     session::Session,
@@ -56,50 +55,53 @@ pub struct Listing {
 pub async fn print(asked: Filters, listing: Listing, mut session: Session) -> Result<(), Failure> {
     let Session { connection, output } = &mut session;
     let filter = TaskFilter::new(connection, asked, &listing.filter).await?;
-    let mut tasks = list(connection, filter.asked.clone()).await?;
-    let names = if listing.no_resolve || tasks.is_empty() {
-        Names::default()
-    } else {
-        Names::all(connection).await?
-    };
-    tasks.retain(|task| filter.admits(task, &names));
-    let below = in_order(&mut tasks, |task| names.of(&task.service_id).to_owned());
     // Scripts get whole values; what is cut is for people.
     let for_people = listing.options.format == Format::Table && !listing.options.quiet;
     let cut = for_people && !listing.no_trunc;
-    let rows: Vec<Value> = tasks
-        .iter()
-        .zip(below)
-        .map(|(task, below)| {
-            let mut row = row(task, &names, below && for_people, cut);
-            if let Some(planned) = TaskMove::planned(task).filter(|_| for_people) {
-                let state = fields::plain(&row["CurrentState"]);
-                row["CurrentState"] = format!("{state} (moved: {})", planned.reason).into();
-            }
-            row
-        })
-        .collect();
-    output.list(COLUMNS, &rows, &listing.options)
+    let mut pages = brief_pages(connection, filter.asked.clone()).await?;
+    let names = if listing.no_resolve { Names::default() } else { Names::all(connection).await? };
+    let mut rows = Vec::new();
+    while let Some(page) = pages.try_next().await? {
+        rows.extend(page.into_iter().filter(|task| filter.admits(task, &names)).map(|task| {
+            let (cells, service) =
+                (cells(&task, &names, for_people, cut), names.of(&task.service_id).to_owned());
+            (Position::of(task, service), cells)
+        }));
+    }
+    rows.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+    for at in (1..rows.len()).filter(|_| for_people) {
+        if rows[at].0.shares_slot(&rows[at - 1].0) {
+            let [_, name, ..] = &mut rows[at].1;
+            name.insert_str(0, " \\_ ");
+        }
+    }
+    output.list_texts(COLUMNS, rows.iter().map(|(_, cells)| &cells[..]), &listing.options)
 }
 
-fn row(task: &Task, names: &Names, below: bool, cut: bool) -> Value {
+fn cells(task: &Task, names: &Names, for_people: bool, cut: bool) -> [String; COLUMNS.len()] {
     let image = match task.spec.as_ref().and_then(|s| s.runtime.as_ref()) {
         Some(Runtime::Container(container)) => container.image.as_str(),
         _ => "",
     };
     let status = task.status.clone().unwrap_or_default();
-    let since = status.timestamp.map(|t| format!(" {}", time::ago(&t))).unwrap_or_default();
+    let mut state = words::capitalized(words::task_state(status.state()));
+    if let Some(since) = &status.timestamp {
+        state = [state, time::ago(since)].join(" ");
+    }
+    if let Some(planned) = TaskMove::planned(task).filter(|_| for_people) {
+        state = format!("{state} (moved: {})", planned.reason);
+    }
     let ports = status.port_status.as_ref().map(|s| s.ports.as_slice()).unwrap_or_default();
-    json!({
-        "ID": if cut { short_id(&task.id) } else { &task.id },
-        "Name": if below { format!(" \\_ {}", name(task, names)) } else { name(task, names) },
-        "Image": if cut { without_digest(image) } else { image },
-        "Node": names.of(&task.node_id),
-        "DesiredState": words::capitalized(words::task_state(task.desired_state())),
-        "CurrentState": words::capitalized(words::task_state(status.state())) + &since,
-        "Error": if cut { cut_error(&status.err) } else { status.err },
-        "Ports": ports::shown(ports),
-    })
+    [
+        if cut { short_id(&task.id) } else { &task.id }.to_owned(),
+        name(task, names),
+        if cut { without_digest(image) } else { image }.to_owned(),
+        names.of(&task.node_id).to_owned(),
+        words::capitalized(words::task_state(task.desired_state())),
+        state,
+        if cut { cut_error(&status.err) } else { status.err },
+        ports::shown(ports),
+    ]
 }
 
 /// An image without the digest behind its tag, which is as long as a line.

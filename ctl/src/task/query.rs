@@ -1,9 +1,16 @@
 //! Requests for tasks.
 
-use skep_proto::swarmkit::{ListTasksRequest, Task, list_tasks_request::Filters};
+use futures::{StreamExt as _, stream, stream::BoxStream};
+use skep_proto::{
+    skep::{ListTaskPagesRequest, lists_client::ListsClient},
+    swarmkit::{ListTasksRequest, Task, list_tasks_request::Filters},
+};
 use tonic::{Code, Status};
 
-use crate::{connect::Connection, errors::Failure};
+use crate::{
+    connect::{Connection, REPLY_BYTES_MAX},
+    errors::Failure,
+};
 
 /// Managers take no more values of one filter in a request.
 const FILTER_VALUES_MAX: usize = 1000;
@@ -11,6 +18,27 @@ const FILTER_VALUES_MAX: usize = 1000;
 /// The tasks that `filters` name.
 pub async fn list(connection: &Connection, filters: Filters) -> Result<Vec<Task>, Failure> {
     list_raw(connection, filters).await.map_err(Failure::call("list tasks"))
+}
+
+/// As [`list`], in pages and with at least what a table shows. Stock and older managers, and those without a leader, give one page.
+pub async fn brief_pages(
+    connection: &Connection,
+    filters: Filters,
+) -> Result<BoxStream<'static, Result<Vec<Task>, Failure>>, Failure> {
+    let mut lists =
+        ListsClient::new(connection.channel()).max_decoding_message_size(REPLY_BYTES_MAX);
+    let request = ListTaskPagesRequest { filters: Some(filters.clone()), brief: true };
+    match lists.list_task_pages(connection.request(request)).await {
+        Ok(pages) => {
+            let pages = pages.into_inner();
+            Ok(pages.map(|page| Ok(page.map_err(Failure::call("list tasks"))?.tasks)).boxed())
+        }
+        // A second call would wait as long again.
+        Err(status) if matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled) => {
+            Err(Failure::call("list tasks")(status))
+        }
+        Err(_) => Ok(stream::iter([Ok(list(connection, filters).await?)]).boxed()),
+    }
 }
 
 /// As [`list`], for callers that go on when the daemon cannot answer.

@@ -1,10 +1,10 @@
 //! Parts that many tasks have in common, written once: all tasks of a service have its spec, and all tasks on a network carry it.
 
-use std::{collections::HashMap, marker::PhantomData, ops::Deref, sync::Arc};
+use std::{collections::HashMap, ops::Deref, sync::Arc};
 
 use serde::{Serialize, Serializer};
 use serde_json::value::{RawValue, to_raw_value};
-use skep_proto::swarmkit;
+use skep_proto::{interned::Interned, swarmkit};
 
 use super::{AttachedNetwork, NetworkAttachment, Task, TaskSpec};
 
@@ -36,48 +36,53 @@ impl<T: Serialize> Serialize for Shared<T> {
     }
 }
 
-/// The JSON of parts, by their addresses. They are borrowed for as long as it lives, so no other part can get the address.
+/// Parts whose JSON is kept. Users get copies of specs, which only the tasks of one page share.
+const WRITTEN_MAX: usize = 4096;
+
+/// The JSON of parts, by their addresses. It holds the parts, so no other one can get the address.
 #[derive(Debug, Default)]
-struct Written<'a, M> {
-    json: HashMap<usize, Arc<RawValue>>,
-    messages: PhantomData<&'a M>,
+struct Written<M> {
+    json: HashMap<usize, (Interned<M>, Arc<RawValue>)>,
 }
 
-impl<'a, M> Written<'a, M> {
-    fn shared<T: Serialize>(
+impl<M> Written<M> {
+    fn shared<'a, T: Serialize>(
         &mut self,
-        message: &'a M,
+        message: &'a Interned<M>,
         shape: impl FnOnce(&'a M) -> T,
     ) -> Shared<T> {
-        let address = std::ptr::from_ref(message).addr();
-        if let Some(json) = self.json.get(&address) {
+        let address = std::ptr::from_ref::<M>(message).addr();
+        if let Some((_, json)) = self.json.get(&address) {
             return Shared::Json(json.clone());
         }
         let own = shape(message);
         let Ok(json) = to_raw_value(&own) else { return own.into() };
         let json = Arc::<RawValue>::from(json);
-        self.json.insert(address, json.clone());
+        if self.json.len() == WRITTEN_MAX {
+            self.json.clear();
+        }
+        self.json.insert(address, (message.clone(), json.clone()));
         Shared::Json(json)
     }
 }
 
 /// Makes the shapes of a list of tasks.
 #[derive(Debug)]
-pub struct TaskShapes<'a> {
+pub struct TaskShapes {
     minor: u32,
-    specs: Written<'a, swarmkit::TaskSpec>,
-    networks: Written<'a, swarmkit::Network>,
+    specs: Written<swarmkit::TaskSpec>,
+    networks: Written<swarmkit::Network>,
 }
 
-impl<'a> TaskShapes<'a> {
+impl TaskShapes {
     /// For clients of version `1.minor` of the API.
-    pub fn for_version(minor: u32) -> TaskShapes<'a> {
+    pub fn for_version(minor: u32) -> TaskShapes {
         TaskShapes { minor, specs: Written::default(), networks: Written::default() }
     }
 
     /// The task, whose spec and networks are written if no task before had them.
-    pub fn shape(&mut self, task: &'a swarmkit::Task) -> Task<'a> {
-        let spec = task.spec.as_deref().map(|spec| {
+    pub fn shape<'a>(&mut self, task: &'a swarmkit::Task) -> Task<'a> {
+        let spec = task.spec.as_ref().map(|spec| {
             self.specs.shared(spec, |spec| {
                 let mut shape = TaskSpec::from(spec);
                 shape.for_version(self.minor);
@@ -85,7 +90,7 @@ impl<'a> TaskShapes<'a> {
             })
         });
         let attachment = |attachment: &'a swarmkit::NetworkAttachment| {
-            let network = attachment.network.as_deref();
+            let network = attachment.network.as_ref();
             NetworkAttachment {
                 network: network
                     .map(|network| self.networks.shared(network, AttachedNetwork::from))
@@ -103,10 +108,7 @@ impl<'a> TaskShapes<'a> {
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
-    use skep_proto::{
-        interned::Interned,
-        swarmkit::{ContainerSpec, Network, task_spec::Runtime},
-    };
+    use skep_proto::swarmkit::{ContainerSpec, Network, task_spec::Runtime};
 
     use super::*;
 

@@ -3,10 +3,12 @@
 use std::{cell::Cell, sync::Arc};
 
 use axum::{
+    BoxError,
     body::Body,
     response::{IntoResponse as _, Response},
 };
-use http::StatusCode;
+use futures::Stream;
+use http::{StatusCode, header::CONTENT_TYPE};
 use serde::{Serialize, Serializer};
 use skep_proto::expiring_body::ExpiringBody;
 use tokio::{
@@ -21,7 +23,7 @@ use crate::backend::ANSWER_TIME_MAX;
 /// The longest list that is serialized on an async thread. Thousands of objects would delay the heartbeats of workers.
 const SHORT_LIST_MAX: usize = 200;
 
-/// Maximum number of concurrent lists of all tasks. Each needs kilobytes per task, also on a manager that only forwards it.
+/// Maximum number of concurrent lists of all tasks that are not made in pages. Each needs kilobytes per task.
 const PERMITS: usize = 2;
 
 /// Limits the number of concurrent lists of all tasks.
@@ -59,6 +61,14 @@ pub async fn answer<T: Send + 'static>(
     spawn_blocking(write).await.map_err(|error| {
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot write the list: {error}"))
     })
+}
+
+/// Responds with JSON that is made as the client reads it.
+pub fn streamed(
+    pieces: impl Stream<Item = Result<Vec<u8>, BoxError>> + Send + 'static,
+) -> Response {
+    let body = Body::new(ExpiringBody::new(Body::from_stream(pieces), ()));
+    ([(CONTENT_TYPE, "application/json")], body).into_response()
 }
 
 /// A list as JSON. Each value is made when it is written, because thousands of them would take more memory than their

@@ -1,6 +1,9 @@
 //! Filters of lists: what every kind of object is filtered by. Values of one filter are alternatives, filters add up.
 
-use std::collections::{BTreeMap, HashSet};
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+};
 
 use skep_store::{By, Object, Tables};
 
@@ -80,17 +83,18 @@ impl<'a> Filter<'a> {
         labels: impl Fn(&T) -> Option<&BTreeMap<String, String>>,
         admits: impl Fn(&T) -> bool,
     ) -> Vec<T> {
-        self.list_by(self.by(), tables, labels, admits)
+        self.list_by(self.by(), tables, labels, admits, |object| T::clone(object))
     }
 
-    /// Like [`list`](Self::list), with another question to an index that covers the filter.
-    pub(super) fn list_by<T: Object>(
+    /// Like [`list`](Self::list), with another question to an index that covers the filter, and another way to `take` an object.
+    pub(super) fn list_by<T: Object, R>(
         &self,
         by: By,
         tables: &Tables,
         labels: impl Fn(&T) -> Option<&BTreeMap<String, String>>,
         admits: impl Fn(&T) -> bool,
-    ) -> Vec<T> {
+        take: fn(&Arc<T>) -> R,
+    ) -> Vec<R> {
         // A task's name has to be put together.
         let is_named = !self.names.is_empty() || !self.name_prefixes.is_empty();
         tables
@@ -99,7 +103,7 @@ impl<'a> Filter<'a> {
                 let name = is_named.then(|| object.name()).flatten().unwrap_or_default();
                 self.admits(object.id(), &name, labels(object)) && admits(object)
             })
-            .map(|object| T::clone(object))
+            .map(take)
             .collect()
     }
 }

@@ -21,6 +21,7 @@ mod resource;
 mod rpc;
 pub(crate) mod service;
 mod task;
+mod task_pages;
 #[cfg(test)]
 mod tests;
 mod usage;

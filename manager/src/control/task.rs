@@ -1,6 +1,6 @@
 //! Tasks: made by the control loops, here only seen and removed.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
 use skep_proto::{
     ids::TaskId,
@@ -34,13 +34,23 @@ pub(super) async fn list(
     control: &ControlService,
     request: ListTasksRequest,
 ) -> Result<Response<ListTasksResponse>, Status> {
+    let tasks = find(control, request, |task| Task::clone(task)).await?;
+    Ok(tasks.map(|tasks| ListTasksResponse { tasks }))
+}
+
+/// What `take` makes of each task of the list.
+pub(super) async fn find<R: Send + 'static>(
+    control: &ControlService,
+    request: ListTasksRequest,
+    take: fn(&Arc<Task>) -> R,
+) -> Result<Response<Vec<R>>, Status> {
     let own = request.filters.clone().unwrap_or_default();
     // No index has the names of tasks.
     let visits = match own.names.is_empty() && own.name_prefixes.is_empty() {
         true => control.visits::<Task>(by(&common_filter!(request.filters)?, &own)),
         false => control.visits::<Task>(By::All),
     };
-    let found = move |tables: &Tables| -> Result<Vec<Task>, ControlError> {
+    let found = move |tables: &Tables| -> Result<Vec<R>, ControlError> {
         let filter = common_filter!(request.filters)?;
         for (len, what) in [
             (own.service_ids.len(), "service ids"),
@@ -51,10 +61,9 @@ pub(super) async fn list(
             bounded(len, what)?;
         }
         let admits = |task: &Task| admits(tables, &own, task);
-        Ok(filter.list_by(by(&filter, &own), tables, service_labels, admits))
+        Ok(filter.list_by(by(&filter, &own), tables, service_labels, admits, take))
     };
-    let tasks = control.query(visits, found).await?;
-    Ok(tasks.map(|tasks| ListTasksResponse { tasks }))
+    control.query(visits, found).await
 }
 
 /// The narrowest question to an index that covers the filters. Clients ask for the tasks of one service or node all the

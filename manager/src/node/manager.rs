@@ -256,6 +256,11 @@ impl Manager {
         self.leads().then(|| self.control.clone())
     }
 
+    /// Finds tasks in this manager's own store, once that has every acknowledged write. It does not authorize callers either.
+    pub fn tasks(&self) -> Arc<ControlService> {
+        self.control.clone()
+    }
+
     /// Like [`leading_control`](Self::leading_control), for reads that may be stale. They need no leader.
     pub fn stale_control(&self) -> Arc<ControlService> {
         self.stale_control.clone()

@@ -8,11 +8,12 @@ use skep_proto::{
         audit_server::AuditServer, authentication_server::AuthenticationServer,
         backups_server::BackupsServer, containers_server::ContainersServer,
         deployments_server::DeploymentsServer, diagnosis_server::DiagnosisServer,
-        former_members_server::FormerMembersServer, moves_server::MovesServer,
-        networks_server::NetworksServer, node_links_server::NodeLinksServer,
-        pairing_server::PairingServer, raft_admin_server::RaftAdminServer,
-        scheduling_server::SchedulingServer, sessions_server::SessionsServer,
-        stats_server::StatsServer, summaries_server::SummariesServer, users_server::UsersServer,
+        former_members_server::FormerMembersServer, lists_server::ListsServer,
+        moves_server::MovesServer, networks_server::NetworksServer,
+        node_links_server::NodeLinksServer, pairing_server::PairingServer,
+        raft_admin_server::RaftAdminServer, scheduling_server::SchedulingServer,
+        sessions_server::SessionsServer, stats_server::StatsServer,
+        summaries_server::SummariesServer, users_server::UsersServer,
         workloads_server::WorkloadsServer,
     },
     swarmkit::{
@@ -85,6 +86,7 @@ pub fn local(
             reports: services.reports.clone(),
             history,
         }))
+        .add_service(ListsServer::new(control(context)))
         .add_service(SummariesServer::new(WatchService::new(context.store.clone())))
         .add_service(Health::local().service())
         .prepare()

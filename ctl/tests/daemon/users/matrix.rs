@@ -31,7 +31,7 @@ const WEAKEST: [(Role, &str); 6] = [
     (
         Role::Discovery,
         "GetNode ListNodes GetTask ListTasks GetService ListServices ListServiceStatuses GetNetwork ListNetworks GetCluster \
-        ListClusters GetRootCACertificate Health.Check Watch GetStatus Shortages",
+        ListClusters GetRootCACertificate Health.Check Watch GetStatus Shortages ListTaskPages",
     ),
     (
         Role::Viewer,

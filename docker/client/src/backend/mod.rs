@@ -4,6 +4,7 @@ mod certain;
 mod direct;
 mod replica;
 mod swarm;
+mod task_pages;
 
 use std::{error::Error, fmt, sync::Arc, time::Duration};
 
@@ -23,8 +24,9 @@ use tower::{Service, ServiceExt as _, util::BoxCloneSyncService};
 
 pub(crate) use certain::OUT_OF_SEQUENCE;
 pub use direct::DirectCall;
-pub use replica::Replica;
+pub use replica::{LEADER_TIMEOUT, Replica};
 pub use swarm::Swarm;
+pub use task_pages::{FindTasks, PAGE_TASKS, TaskPages};
 
 use crate::{entrance::Entrance, identity::Identity};
 

@@ -6,15 +6,17 @@ use skep_proto::swarmkit::{ListClustersRequest, control_server::Control};
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::{Backend, Swarm};
+use super::{Backend, FindTasks, Swarm};
 
 /// A leader with a quorum answers a small read within milliseconds.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
+pub const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The store of the manager in this process.
 pub struct Replica {
     /// Reads without asking the leader, so results may be stale. It is the same `Arc` as long as the manager runs.
     pub control: Arc<dyn Control>,
+    /// Finds tasks that are up to date.
+    pub tasks: Arc<dyn FindTasks>,
     /// An error if the manager knows no leader.
     pub leader: Result<(), Status>,
 }

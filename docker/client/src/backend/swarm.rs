@@ -52,7 +52,7 @@ impl Swarm {
     }
 }
 
-fn is_final<T>(answer: &Result<T, Status>) -> bool {
+pub(super) fn is_final<T>(answer: &Result<T, Status>) -> bool {
     match answer {
         Ok(_) => true,
         Err(status) => matches!(

@@ -150,6 +150,9 @@ rules! {
         GetUsage => needs(View).checks::<skep::GetUsageRequest>().filters::<skep::GetUsageResponse>();
         GetUsageHistory => needs(View).checks::<skep::GetUsageHistoryRequest>();
     }
+    "skep.v1.Lists" {
+        ListTaskPages => needs(Discover).filters::<swarmkit::ListTasksResponse>();
+    }
     "skep.v1.Summaries" {
         WatchSummaries => needs(View).filters::<skep::WatchSummariesResponse>();
     }

@@ -241,7 +241,11 @@ async fn a_layer_can_refuse_reads_from_the_local_replica() {
     let manager = setup.member.node().manager().unwrap();
     let backend = setup.request_path().backend(Entrance::DockerSocket).with_replica(move || {
         let leader = Err(Status::unavailable("no leader"));
-        Some(skep_client::backend::Replica { control: manager.stale_control(), leader })
+        Some(skep_client::backend::Replica {
+            control: manager.stale_control(),
+            tasks: manager.tasks(),
+            leader,
+        })
     });
     let (mut swarm, no_leader) = backend.control_or_stale().await;
     assert!(no_leader.is_some());

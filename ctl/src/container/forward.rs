@@ -119,8 +119,10 @@ async fn forward(
         Ok(())
     };
     // A local client that resets its connection is no failure.
-    tokio::select! {
+    let forwarded = tokio::select! {
         received = receiving => received.map_err(failed),
         Err(_) = sender.copy_from(reader) => Ok(()),
-    }
+    };
+    // A reset tells the client that its answer is not complete.
+    forwarded.inspect_err(|_| drop(local.set_zero_linger()))
 }

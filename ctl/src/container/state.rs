@@ -9,6 +9,7 @@ use skep_proto::{
     skep::{ContainerCall, ContainerOperation, TaskExplanation},
     swarmkit::{Task, TaskState, list_tasks_request::Filters},
 };
+use tonic::{Code, Status};
 
 use crate::{connect::Connection, errors::one_line, task};
 
@@ -19,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// The end of a health check's output that is shown.
 const OUTPUT_CHARS_MAX: usize = 300;
 
-/// Adds hints from the container of each task, and from that of the last failed task in its slot. A node that cannot be asked
+/// Adds hints from the container of each task, and from that of the last failed task in its slot. A node without skepd
 /// adds nothing.
 pub async fn add_hints(
     connection: &Connection,
@@ -59,12 +60,18 @@ async fn troubles(connection: &Connection, task_id: Option<&String>) -> Vec<Stri
     let Some(task_id) = task_id else { return Vec::new() };
     let (backend, call) =
         (connection.backend(), ContainerCall::new(task_id, ContainerOperation::State));
-    let answer = tokio::time::timeout(TIMEOUT, containers::ask(&backend, call))
-        .await
-        .ok()
-        .and_then(Result::ok);
+    let answer = tokio::time::timeout(TIMEOUT, containers::ask(&backend, call)).await;
     let container: Value =
-        answer.and_then(|(_, body)| serde_json::from_slice(&body).ok()).unwrap_or_default();
+        match answer.unwrap_or_else(|_| Err(Status::unavailable("its node does not answer"))) {
+            Ok((_, body)) => serde_json::from_slice(&body).unwrap_or_default(),
+            Err(status) if status.code() == Code::Unavailable => {
+                return vec![format!(
+                    "OOM kills and health checks are unknown: {}",
+                    one_line(status.message())
+                )];
+            }
+            Err(_) => return Vec::new(),
+        };
     let state = &container["State"];
     let oom = (state["OOMKilled"] == true || container["HasOOMEvent"] == true)
         .then(|| "a process was killed for lack of memory (OOM); raise --limit-memory".to_owned());

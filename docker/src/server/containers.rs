@@ -1,6 +1,6 @@
 //! Requests for the container of a task, on whichever node it runs. The paired engine answers for its own containers.
 
-use std::sync::Arc;
+use std::{collections::VecDeque, sync::Arc};
 
 use axum::{
     Router,
@@ -32,7 +32,7 @@ use skep_proto::skep::{
 use super::{
     Context,
     body::RequestBody,
-    connection::Hijacked,
+    connection::{ContainerStreams, Hijacked},
     engine::{self, RequestedVersion},
     error::ApiError,
     local,
@@ -41,6 +41,31 @@ use crate::json;
 
 /// Between the task and the engine's ID in the ID of an exec. So any manager finds the exec, and none keeps a table.
 const EXEC_ID_SEPARATOR: char = '-';
+
+/// Broken execs that are remembered; the oldest is forgotten first.
+const BROKEN_EXECS_MAX: usize = 1024;
+
+/// Execs whose output broke off, with the reason. A client sees only an end, and would take the missing exit code of a running
+/// command for 0. So the inspection that follows fails.
+#[derive(Clone, Default)]
+pub(super) struct BrokenExecs(Arc<Mutex<VecDeque<(String, String)>>>);
+
+impl BrokenExecs {
+    fn add(&self, exec_id: String, reason: &str) {
+        let mut broken = self.0.lock();
+        broken.truncate(BROKEN_EXECS_MAX - 1);
+        broken.push_front((exec_id, reason.to_owned()));
+    }
+
+    /// Fails once for a broken exec.
+    fn check(&self, exec_id: &str) -> Result<(), ApiError> {
+        let mut broken = self.0.lock();
+        let place = broken.iter().position(|(id, _)| id == exec_id);
+        let Some((_, reason)) = place.and_then(|place| broken.remove(place)) else { return Ok(()) };
+        let text = format!("the output of the command broke off, and it may still run: {reason}");
+        Err(ApiError::new(StatusCode::BAD_GATEWAY, text))
+    }
+}
 
 pub(super) fn routes() -> Router<Arc<Context>> {
     let of = |operation| {
@@ -127,7 +152,8 @@ async fn answer(
     mut call: ContainerCall,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let (operation, task_id) = (call.operation(), call.task_id.clone());
+    let (operation, task_id, exec_id) =
+        (call.operation(), call.task_id.clone(), call.exec_id.clone());
     call.api_version = request
         .extensions()
         .get()
@@ -142,6 +168,7 @@ async fn answer(
                 json::read::<ExecBody>(&RequestBody::from_request(request, &()).await?.0)?.into(),
             );
         }
+        InspectExec => context.broken_execs.check(&exec_id)?,
         PutArchive => archive = Some(request.into_body()),
         _ => {}
     }
@@ -173,9 +200,11 @@ async fn answer(
         } else {
             *response.status_mut() = StatusCode::OK;
         }
-        response
-            .extensions_mut()
-            .insert(Hijacked::Container(Arc::new(Mutex::new(Some((sender, receiver))))));
+        let broken = context.broken_execs.clone();
+        let on_broken =
+            Box::new(move |status: &tonic::Status| broken.add(exec_id, status.message()));
+        let streams = ContainerStreams { sender, receiver, on_broken };
+        response.extensions_mut().insert(Hijacked::Container(Arc::new(Mutex::new(Some(streams)))));
     } else if operation == CreateExec && status.is_success() {
         let created: Value =
             serde_json::from_slice(&receiver.body().await.map_err(ApiError::of_daemon)?)

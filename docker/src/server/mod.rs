@@ -66,6 +66,7 @@ struct Context {
     backend: Backend,
     engine: Option<Engine>,
     all_tasks: list::Permits,
+    broken_execs: containers::BrokenExecs,
 }
 
 impl Context {
@@ -87,7 +88,12 @@ impl Server {
     /// Answers with the services of `backend`, and with the engine behind a socket where the swarm is not concerned.
     pub fn new(backend: Backend, engine: Option<&Path>) -> Server {
         let engine = engine.map(Engine::new);
-        Server::of(Context { backend, engine, all_tasks: list::Permits::new() })
+        Server::of(Context {
+            backend,
+            engine,
+            all_tasks: list::Permits::new(),
+            broken_execs: Default::default(),
+        })
     }
 
     /// The same server, with shared limits and without its guard, whose calls to the backend have this entrance.

@@ -12,6 +12,7 @@ use tokio::{
     io::{AsyncWriteExt as _, copy_bidirectional},
     time::sleep,
 };
+use tonic::Status;
 use tracing::debug;
 
 use super::stream::ClientStream;
@@ -25,7 +26,15 @@ pub enum Hijacked {
     /// The paired engine.
     Engine(OnUpgrade),
     /// The container of a task, through its node.
-    Container(Arc<Mutex<Option<(FrameSender, FrameReceiver)>>>),
+    Container(Arc<Mutex<Option<ContainerStreams>>>),
+}
+
+/// A call to the container of a task.
+pub struct ContainerStreams {
+    pub sender: FrameSender,
+    pub receiver: FrameReceiver,
+    /// Called if the output breaks off, before the client sees its end.
+    pub on_broken: Box<dyn FnOnce(&Status) + Send>,
 }
 
 impl Hijacked {
@@ -56,15 +65,29 @@ impl Hijacked {
 
 /// Ends with the output, or when the client is gone.
 async fn copy_frames(
-    (sender, mut receiver): (FrameSender, FrameReceiver),
+    ContainerStreams { sender, mut receiver, on_broken }: ContainerStreams,
     client: ClientStream,
 ) -> io::Result<()> {
     let input = async {
         sender.copy_from(client.clone()).await?;
         pending().await
     };
+    let output = async {
+        let mut client = client.clone();
+        loop {
+            match receiver.data().await {
+                Ok(Some(data)) => client.write_all(&data).await?,
+                Ok(None) => return client.shutdown().await,
+                Err(status) => {
+                    on_broken(&status);
+                    return Err(io::Error::other(status));
+                }
+            }
+            client.flush().await?;
+        }
+    };
     tokio::select! {
-        copied = receiver.copy_to(client.clone()) => copied.map_err(io::Error::other),
+        copied = output => copied,
         failed = input => failed,
         () = client.closed() => Ok(()),
     }

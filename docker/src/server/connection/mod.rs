@@ -18,7 +18,7 @@ use skep_listener::{HEAD_TIMEOUT, http1_builder, until_shutdown};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_util::sync::CancellationToken;
 
-pub use self::hijack::Hijacked;
+pub use self::hijack::{ContainerStreams, Hijacked};
 use self::stream::{ClientStream, Io};
 use super::Server;
 

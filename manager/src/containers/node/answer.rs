@@ -17,17 +17,14 @@ use skep_docker::server::{
 };
 use skep_proto::skep::{
     ContainerAccess, ContainerCall, ContainerFailure, ContainerHead,
-    ContainerOperation as Operation, NodeCommand, NodeReport, container_frame::Kind,
+    ContainerOperation as Operation, NodeCommand, container_frame::Kind,
     node_links_client::NodeLinksClient,
 };
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    sync::watch,
-};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::{Status, transport::Channel};
 
 use super::{forward, request, sampler::ENGINE_STOPPED};
-use crate::socket_mounts::TASK_LABEL;
+use crate::{local_engine::unit, socket_mounts::TASK_LABEL};
 
 /// The engine answers from memory.
 const EVENTS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,8 +32,8 @@ const EVENTS_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct Answerer {
     pub engine: Engine,
-    /// Has the owner's setting, and whether the engine was stopped.
-    pub reports: watch::Receiver<NodeReport>,
+    /// The setting of the node's owner.
+    pub access: ContainerAccess,
 }
 
 impl Answerer {
@@ -71,11 +68,15 @@ impl Answerer {
         input: FrameReceiver,
     ) -> Result<(), Status> {
         self.check_access(call.operation())?;
+        if unit::is_stopped(self.engine.socket()).await {
+            return Err(Status::unavailable(ENGINE_STOPPED));
+        }
         let container = self.container(&call, container_id).await?;
         let mut response = match call.operation() {
             Operation::Forward => {
                 return pipe(
                     forward::connect(&container, call.port).await?,
+                    Reset::IsError,
                     switching(),
                     sender,
                     input,
@@ -101,6 +102,7 @@ impl Answerer {
                     upgrade.await.map_err(|error| Status::unavailable(error.to_string()))?;
                 pipe(
                     TokioIo::new(connection),
+                    Reset::IsEnd,
                     ContainerHead { headers: head(&response).headers, ..switching() },
                     sender,
                     input,
@@ -112,19 +114,11 @@ impl Answerer {
     }
 
     fn check_access(&self, operation: Operation) -> Result<(), Status> {
-        let report = self.reports.borrow();
-        if !matches!(
-            (report.access(), operation),
-            (ContainerAccess::All, _) | (ContainerAccess::Usage, Operation::Stats)
-        ) {
-            return Err(Status::failed_precondition(
+        match (self.access, operation) {
+            (ContainerAccess::All, _) | (ContainerAccess::Usage, Operation::Stats) => Ok(()),
+            _ => Err(Status::failed_precondition(
                 "access to its containers is turned off by --container-access of skepd there",
-            ));
-        }
-        if report.problem == ENGINE_STOPPED {
-            Err(Status::unavailable(ENGINE_STOPPED))
-        } else {
-            Ok(())
+            )),
         }
     }
 
@@ -206,9 +200,18 @@ async fn respond(response: Response, sender: &FrameSender) -> Result<(), Status>
     Ok(())
 }
 
+/// The meaning of a connection that is reset.
+#[derive(PartialEq)]
+enum Reset {
+    /// The engine resets the connection if the command has left input unread.
+    IsEnd,
+    IsError,
+}
+
 /// Copies in both directions, until the output ends. A program that stops reading may still write.
 async fn pipe(
     connection: impl AsyncRead + AsyncWrite,
+    reset: Reset,
     head: ContainerHead,
     sender: &FrameSender,
     mut input: FrameReceiver,
@@ -223,8 +226,7 @@ async fn pipe(
     };
     tokio::select! {
         read = sender.copy_from(reader) => match read {
-            // The engine resets the connection if the command has left input unread.
-            Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => {
+            Err(error) if reset == Reset::IsEnd && error.kind() == std::io::ErrorKind::ConnectionReset => {
                 sender.send(Kind::End(true)).await;
                 Ok(())
             }

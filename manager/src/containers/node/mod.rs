@@ -54,7 +54,7 @@ fn serve(
 ) -> impl Future<Output = ()> + use<> {
     let (report, reports) =
         watch::channel(NodeReport { access: access.into(), ..Default::default() });
-    let answerer = Answerer { engine: engine.clone(), reports: reports.clone() };
+    let answerer = Answerer { engine: engine.clone(), access };
     let bulk = LinkDial { node: Arc::downgrade(node), is_bulk: true };
     let answer = move |command: NodeCommand, addr: &str, channel: Channel| {
         let is_bulk = command.call.as_ref().is_some_and(|call| call.operation().is_bulk());

@@ -39,15 +39,17 @@ pub const PLAIN: &[&str] = &[];
 
 /// How much CPU time a test with engines needs.
 #[derive(Clone, Copy, Debug)]
-enum Load {
+pub enum Load {
     /// It mostly waits for heartbeats and elections.
     Waits = 1,
     /// It starts containers all the time.
     Works = 2,
+    /// It fails if engines or a proxy are seconds late, so no other test with engines runs beside it.
+    Alone = 7,
 }
 
 /// Keeps two cores busy. With more tests at once, each would only take longer and miss its timeouts.
-static ROOM: Semaphore = Semaphore::const_new(7);
+static ROOM: Semaphore = Semaphore::const_new(Load::Alone as usize);
 
 impl Load {
     /// Waits until there is room for the test.
@@ -130,10 +132,15 @@ impl std::ops::DerefMut for Engines {
 
 /// Starts engines; `None` if engines cannot run here, unless all tests are required.
 pub async fn engines(count: u8) -> Option<Engines> {
+    engines_for(Load::Works, count).await
+}
+
+/// Like [`engines`], for another load.
+pub async fn engines_for(load: Load, count: u8) -> Option<Engines> {
     if skipped() {
         return None;
     }
-    let room = Load::Works.enter().await;
+    let room = load.enter().await;
     let engines = block_in_place(|| DockerHosts::start(count)).unwrap();
     Some(Engines { engines, _room: room })
 }

@@ -13,6 +13,7 @@ use super::{
     machine::{Machine, eventually},
     shop,
 };
+use crate::docker::support::Load;
 
 const UPDATES: usize = 10;
 
@@ -20,7 +21,7 @@ const UPDATES: usize = 10;
 const POLL_INTERVAL: &str = "refreshseconds=4";
 
 /// Longer than the poll interval. The rest is for a busy machine.
-const DRAIN_DELAY: &str = "--label-add=skep.drain-delay=5s";
+const DRAIN_DELAY: &str = "--label-add=skep.drain-delay=8s";
 
 /// Pause between two requests.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
@@ -34,6 +35,15 @@ impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
+}
+
+/// Repeats a command if a manager has written its object meanwhile: Docker's client returns before the last update has ended.
+fn change(docker: Docker, manager: &Machine, arguments: &[&str]) {
+    let changed = eventually("an update in sequence", || match docker(manager, arguments) {
+        Err(error) if error.to_string().contains("out of sequence") => Err(error),
+        other => Ok(other),
+    });
+    changed.unwrap();
 }
 
 /// Returns the number of requests, and the failed ones.
@@ -51,12 +61,12 @@ fn update_and_drain(
     std::fs::write(manager.host().lib_dir().join("shop.yml"), stack).unwrap();
     shop::deploy(manager, docker);
     let update = |options: &[&str]| {
-        docker(
+        change(
+            docker,
             manager,
             &[&["service", "update", "--quiet", "--no-resolve-image"], options, &["shop_web"]]
                 .concat(),
-        )
-        .unwrap();
+        );
     };
     update(&[
         "--replicas=2",
@@ -95,7 +105,9 @@ fn update_and_drain(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_request_fails_in_ten_updates_and_a_drain() {
-    let Some(machines) = Machine::start(4).await.and_then(shop::install) else { return };
+    let Some(machines) = Machine::start_for(Load::Alone, 4).await.and_then(shop::install) else {
+        return;
+    };
     let [manager, worker, stock_manager, stock_worker] = &machines[..] else { unreachable!() };
     manager.start_skepd(&[]);
     manager.init();
@@ -112,10 +124,10 @@ async fn no_request_fails_in_ten_updates_and_a_drain() {
         thread::scope(|scope| {
             let stock = scope.spawn(|| {
                 let drain = |node: &str| {
-                    drop(
-                        stock_manager
-                            .engine_docker(&["node", "update", "--availability=drain", node])
-                            .unwrap(),
+                    change(
+                        Machine::engine_docker,
+                        stock_manager,
+                        &["node", "update", "--availability=drain", node],
                     )
                 };
                 update_and_drain(stock_manager, stock_worker, Machine::engine_docker, drain)

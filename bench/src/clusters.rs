@@ -43,6 +43,14 @@ pub fn skepd_programs(given: &[PathBuf]) -> anyhow::Result<Vec<PathBuf>> {
     }
 }
 
+/// The same with the name of each in reports: "skep" for a single one, else its path.
+pub fn named_skepd_programs(given: &[PathBuf]) -> anyhow::Result<Vec<(String, PathBuf)>> {
+    let name = |program: &Path| {
+        if given.len() > 1 { program.display().to_string() } else { "skep".into() }
+    };
+    Ok(skepd_programs(given)?.into_iter().map(|program| (name(&program), program)).collect())
+}
+
 /// Starts a Skep cluster.
 pub async fn start_skep(
     program: &Path,

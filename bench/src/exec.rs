@@ -3,20 +3,22 @@
 use std::{
     path::{Path, PathBuf},
     thread::sleep,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use anyhow::{Context as _, ensure};
 use skep_testkit::{
-    command::run,
-    docker_hosts::{DockerHost, DockerHosts, HostProcess},
+    docker_hosts::{DockerHosts, HostProcess},
     skepd_process::SETTLE_LIMIT,
     wait::until_blocking,
 };
 
-use crate::{clusters::skepd_programs, statistics::Summary};
+use crate::{
+    clusters::skepd_programs,
+    machine::{IMAGE, Machine},
+    statistics::Summary,
+};
 
-const IMAGE: &str = "127.0.0.1:1/busybox:latest";
 const STARTS: usize = 30;
 const BUSY_SESSIONS: usize = 100;
 /// Several times the time after which a silent node is down.
@@ -36,32 +38,6 @@ pub struct Exec {
     /// How often they are piped by each client, in turn
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-}
-
-/// A host, and the folder of the programs.
-#[derive(Clone, Copy)]
-struct Machine<'m>(&'m DockerHost, &'m Path);
-
-impl Machine<'_> {
-    fn sh(&self, line: &str) -> anyhow::Result<String> {
-        let line = format!("PATH=\"$0:$PATH\"; cd /var/lib; {line}");
-        Ok(run(self.0.command("bash").args(["-o", "pipefail", "-c", &line]).arg(self.1))?
-            .trim()
-            .to_owned())
-    }
-
-    /// The seconds that a line takes, and what it prints.
-    fn timed(&self, line: &str) -> anyhow::Result<(f64, String)> {
-        let started = Instant::now();
-        self.sh(line).map(|printed| (started.elapsed().as_secs_f64(), printed))
-    }
-
-    /// A line of the status of its skepd, such as `VmRSS`.
-    fn memory(&self, field: &str) -> anyhow::Result<String> {
-        self.sh(&format!(
-            "awk '/{field}/ {{ printf \"%.1f MiB\", $2 / 1024 }}' /proc/$(pgrep -x skepd)/status"
-        ))
-    }
 }
 
 impl Exec {
@@ -132,12 +108,8 @@ impl Exec {
 fn form_swarm(skepd: &Path, machines: [Machine<'_>; 3]) -> anyhow::Result<Vec<HostProcess>> {
     let [leader, follower, worker] = machines;
     let mut daemons = Vec::new();
-    for machine @ Machine(host, _) in machines {
-        let log = host.log_path().with_file_name("skepd.log");
-        daemons.push(HostProcess::spawn(
-            host.command(skepd).arg("--engine=unix:///var/run/docker.sock"),
-            &log,
-        )?);
+    for machine in machines {
+        daemons.push(machine.start_skepd(skepd)?);
         until_blocking("skepd to answer", SETTLE_LIMIT, || machine.sh("skep status"))?;
     }
     let addr = leader.0.addr();

@@ -1,21 +1,22 @@
-//! `skep-bench`: load and measurement against any manager that serves SwarmKit's control interface.
+//! `skep-bench`: load and measurement against any manager that serves SwarmKit's control interface, and against Nomad.
 //!
-//! `writes` measures creates: rate, latency and CPU. `failover` measures how long writes pause when the leader is
-//! killed, stopped or cut off, and checks that no acknowledged write is lost. `scale` measures how fast services start
-//! on simulated workers, and the CPU per task, and checks that no healthy worker is lost and no task starts twice.
-//! `docker-api` measures what Docker's clients ask, and `stacks` the commands for a large stack.
-//! `exec` compares commands in containers with a local `docker exec`, and `samples` measures what usage reports cost.
-//! `kv` compares the example key/value store with etcd. The clusters
-//! that it starts are stopped when it ends, even after an error.
+//! Each [`Command`] has a module of its name. The clusters that it starts are stopped when it ends, even after an error.
 
 #![forbid(unsafe_code)]
 
+mod all;
 mod clusters;
 mod docker_api;
 mod exec;
 mod failover;
+mod http;
 mod kv;
+mod lists;
+mod machine;
 mod manager;
+mod nomad;
+mod objects;
+mod output;
 mod process;
 mod samples;
 mod scale;
@@ -23,6 +24,7 @@ mod stacks;
 mod statistics;
 mod target;
 mod users;
+mod waits;
 mod writes;
 
 use std::process::ExitCode;
@@ -43,6 +45,12 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Run all measurements of docs/performance.md; needs root, Docker Engine and Nomad
+    All(all::All),
+    /// Measure deploys, updates and recovery on three real engines, beside stock Docker; needs root
+    Waits(waits::Waits),
+    /// Measure the time and the memory of lists of all tasks
+    Lists(lists::Lists),
     /// Measure creates per second, latency and CPU with concurrent writers
     Writes(writes::Writes),
     /// Measure how long writes pause when the leader is killed, stopped or cut off
@@ -69,6 +77,9 @@ async fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let work = async {
         match arguments.command {
+            Command::All(all) => tokio::task::spawn_blocking(|| all.run()).await?,
+            Command::Waits(waits) => tokio::task::spawn_blocking(|| waits.run()).await?,
+            Command::Lists(lists) => lists.run().await,
             Command::Writes(writes) => writes.run().await,
             Command::Failover(failover) => failover.run().await,
             Command::Scale(scale) => scale.run().await,

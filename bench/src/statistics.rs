@@ -26,6 +26,11 @@ impl Summary {
         };
         Some(Summary { median, min, max })
     }
+
+    /// The median and the range as text; empty without values.
+    pub fn shown(values: impl IntoIterator<Item = f64>, digits: usize) -> String {
+        Summary::of(values).map(|summary| format!("{summary:.digits$}")).unwrap_or_default()
+    }
 }
 
 /// The median, and the range in parentheses.

@@ -10,14 +10,12 @@ use bytes::Bytes;
 use serde::Serialize;
 use tokio::task::JoinSet;
 
-use super::{client::Client, requests::Requests};
+use super::requests::Requests;
 use crate::{
+    http::Client,
     manager::{Kind, Manager},
     process::{cpu_time_of_all, forget_peak, peak_resident_bytes},
-    scale::{
-        cluster::Cluster,
-        load::{Load, create, join_workers, wait},
-    },
+    scale::{cluster::Cluster, load::Load},
     statistics::quantile,
 };
 
@@ -70,11 +68,7 @@ pub async fn measure(
 ) -> anyhow::Result<Vec<Measured>> {
     let target = cluster.target();
     let manager = Manager::open(&target.sockets[0], 1).await?;
-    let mut control = manager.control();
-    let mut workers = join_workers(&mut control, load.nodes, 0).await?;
-    let services = create(&mut control, load, &[]).await?;
-    let running = wait(&mut control, &mut workers, &services, load, Instant::now()).await?;
-    anyhow::ensure!(running == load.tasks, "{running} of {} tasks run", load.tasks);
+    let (_workers, services) = load.start(&mut manager.control()).await?;
 
     let socket = cluster.docker_socket();
     let ask = |requests, clients| ask(&socket, requests, &services, clients, window);

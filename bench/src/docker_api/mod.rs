@@ -1,29 +1,25 @@
 //! `skep-bench docker-api`: what Docker's clients ask while a service starts, and large lists, of Skep's and of stock
 //! managers in turn. Each round uses new clusters with the same services, whose tasks run on simulated workers.
 
-pub mod client;
 mod measure;
 mod report;
 mod requests;
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 use anyhow::Context as _;
 
 use crate::{
     clusters::skepd_program,
+    output::write_json,
     scale::{
         Kind,
         cluster::{Cluster, DISCOVERY},
-        faults::Faults,
         load::Load,
         raise_open_files,
     },
 };
 use report::Report;
-
-/// Timeout for the start of all tasks.
-const START_LIMIT: Duration = Duration::from_secs(600);
 
 /// Measure Docker's Engine API: requests per second, latency, CPU and memory of the managers.
 #[derive(Debug, clap::Args)]
@@ -86,17 +82,7 @@ impl DockerApi {
                         }
                     }
                 };
-                let load = Load {
-                    nodes: self.nodes,
-                    tasks: self.tasks,
-                    services: self.services.into(),
-                    networks: 0,
-                    script: String::new(),
-                    faults: Faults::default(),
-                    observe: Duration::ZERO,
-                    limit: START_LIMIT,
-                    round,
-                };
+                let load = Load::plain(self.nodes, self.tasks, self.services.into(), round);
                 let clients = usize::from(self.clients);
                 let results = measure::measure(&cluster, &load, clients, self.window).await;
                 cluster.stop().await?;
@@ -105,10 +91,6 @@ impl DockerApi {
         }
         let report = Report { measured };
         println!("{}", report.table());
-        if let Some(path) = &self.json {
-            let text = serde_json::to_string_pretty(&report.json())?;
-            fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))?;
-        }
-        Ok(())
+        write_json(self.json.as_deref(), &report.json())
     }
 }

@@ -8,6 +8,12 @@ use skep_testkit::{
     skepd_process::{SkepdCluster, SkepdOptions},
 };
 
+use crate::{
+    manager::open_all,
+    nomad::Nomad,
+    objects::{HttpApi, Server},
+};
+
 /// How the leader fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
@@ -31,12 +37,16 @@ impl Fault {
 }
 
 /// A cluster whose leader can fail.
-pub struct Victims {
-    pub cluster: SkepdCluster,
-    /// The hosts of the managers, unless they run on loopback.
-    hosts: Vec<NetworkHost>,
-    /// Dropped last, because the managers run in it.
-    _subnet: Option<Subnet>,
+pub enum Victims {
+    Skep {
+        cluster: SkepdCluster,
+        /// The hosts of the managers, unless they run on loopback.
+        hosts: Vec<NetworkHost>,
+        /// Dropped last, because the managers run in it.
+        _subnet: Option<Subnet>,
+    },
+    /// Its leader is always killed.
+    Nomad(Nomad),
 }
 
 impl Victims {
@@ -44,7 +54,7 @@ impl Victims {
     pub async fn start(program: &Path, count: usize, fault: Fault) -> anyhow::Result<Victims> {
         if fault != Fault::Unplugged {
             let cluster = SkepdCluster::form(program, count).await?;
-            return Ok(Victims { cluster, hosts: Vec::new(), _subnet: None });
+            return Ok(Victims::Skep { cluster, hosts: Vec::new(), _subnet: None });
         }
         let mut subnet = Subnet::claim().context("cannot create network namespaces")?;
         let hosts = (0..count).map(|_| subnet.add_host()).collect::<Result<Vec<_>, _>>()?;
@@ -52,17 +62,51 @@ impl Victims {
             SkepdOptions::new(program, format!("manager-{}", number + 1)).on(host.clone())
         });
         let cluster = SkepdCluster::form_with(options).await?;
-        Ok(Victims { cluster, hosts, _subnet: Some(subnet) })
+        Ok(Victims::Skep { cluster, hosts, _subnet: Some(subnet) })
+    }
+
+    /// Where writers write.
+    pub async fn servers(&self) -> anyhow::Result<Vec<Server>> {
+        Ok(match self {
+            Victims::Skep { cluster, .. } => {
+                let sockets: Vec<_> = cluster.managers.iter().map(|m| m.control()).collect();
+                open_all(&sockets, 1).await?.into_iter().map(Server::Control).collect()
+            }
+            Victims::Nomad(nomad) => {
+                nomad.apis().into_iter().map(|api| Server::Http(HttpApi::Nomad(api))).collect()
+            }
+        })
+    }
+
+    /// The place of the leader.
+    pub async fn leader(&self) -> anyhow::Result<usize> {
+        match self {
+            Victims::Skep { cluster, .. } => Ok(cluster.leader().await?),
+            Victims::Nomad(nomad) => nomad.leader().await,
+        }
+    }
+
+    /// Whether the member at this place says that it leads.
+    pub async fn leads(&self, place: usize) -> bool {
+        match self {
+            Victims::Skep { cluster, .. } => {
+                cluster.managers[place].status().await.is_ok_and(|s| s.is_leader)
+            }
+            Victims::Nomad(nomad) => {
+                nomad.apis()[place].leader().await.is_ok_and(|leader| leader == Some(place))
+            }
+        }
     }
 
     /// Lets the leader fail. Returns when it did.
     pub fn fail(&mut self, leader: usize, fault: Fault) -> anyhow::Result<Instant> {
         let began = Instant::now();
-        match fault {
-            Fault::Killed => self.cluster.managers[leader].kill(),
-            Fault::Stopped => self.cluster.managers[leader].terminate(),
-            Fault::Unplugged => {
-                self.hosts[leader].unplug()?;
+        match (self, fault) {
+            (Victims::Nomad(nomad), _) => nomad.kill(leader)?,
+            (Victims::Skep { cluster, .. }, Fault::Killed) => cluster.managers[leader].kill(),
+            (Victims::Skep { cluster, .. }, Fault::Stopped) => cluster.managers[leader].terminate(),
+            (Victims::Skep { hosts, .. }, Fault::Unplugged) => {
+                hosts[leader].unplug()?;
                 // The command takes longer than a write.
                 return Ok(Instant::now());
             }
@@ -70,17 +114,26 @@ impl Victims {
         Ok(began)
     }
 
-    /// Brings the old leader back as a follower.
-    pub async fn repair(&mut self, leader: usize, fault: Fault) -> anyhow::Result<()> {
-        let manager = &mut self.cluster.managers[leader];
+    /// Brings the old leader back as a follower of the new one.
+    pub async fn repair(&mut self, old: usize, new: usize, fault: Fault) -> anyhow::Result<()> {
+        let (cluster, hosts) = match self {
+            Victims::Skep { cluster, hosts, .. } => (cluster, hosts),
+            Victims::Nomad(nomad) => {
+                nomad.restart(old).await?;
+                return nomad.leader().await.map(drop);
+            }
+        };
+        let (count, manager) = (cluster.managers.len(), &mut cluster.managers[old]);
         match fault {
-            Fault::Killed => {}
+            Fault::Killed => manager.restart().await?,
             Fault::Stopped => {
                 let ended = manager.wait_for_end().await?;
                 anyhow::ensure!(ended.success(), "the stopped leader exited with {ended}");
+                manager.restart().await?;
             }
-            Fault::Unplugged => return Ok(self.hosts[leader].plug_in()?),
+            Fault::Unplugged => hosts[old].plug_in()?,
         }
-        Ok(manager.restart().await?)
+        cluster.managers[new].wait_until_ready(count, count).await?;
+        Ok(())
     }
 }

@@ -7,18 +7,16 @@ mod history;
 mod writers;
 
 use std::{
-    fs,
     path::PathBuf,
     time::{Duration, Instant},
 };
 
 use anyhow::Context as _;
 use serde::Serialize;
-use skep_testkit::skepd_process::{SETTLE_LIMIT, SkepdCluster};
+use skep_testkit::skepd_process::SETTLE_LIMIT;
 
 use crate::{
-    clusters::skepd_programs,
-    manager::{Kind, Manager, open_all},
+    clusters::skepd_programs, manager::Kind, nomad::Nomad, objects::Server, output::write_json,
     statistics::Summary,
 };
 use fault::{Fault, Victims};
@@ -54,6 +52,9 @@ pub struct Failover {
     /// Path of skepd; repeat it to compare programs in turn [default: in the folder of this program]
     #[arg(long, value_name = "PROGRAM")]
     skepd: Vec<PathBuf>,
+    /// Also measure Nomad's servers with this program, which need not meet the bar (needs root)
+    #[arg(long, value_name = "PROGRAM", conflicts_with_all = ["graceful", "unplug"])]
+    nomad: Option<PathBuf>,
     /// Also write all results to this file as JSON
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
@@ -90,6 +91,10 @@ impl Failover {
                 Victims::start(&program, usize::from(self.managers), self.fault()).await?;
             tested.push((program, victims, Vec::new()));
         }
+        if let Some(program) = &self.nomad {
+            let nomad = Nomad::start(program, usize::from(self.managers)).await?;
+            tested.push((program.clone(), Victims::Nomad(nomad), Vec::new()));
+        }
         for number in 1..=self.rounds {
             for (program, victims, rounds) in &mut tested {
                 let round = self.round(victims, number).await;
@@ -117,20 +122,17 @@ impl Failover {
     }
 
     async fn round(&self, victims: &mut Victims, number: u32) -> anyhow::Result<Round> {
-        let sockets: Vec<PathBuf> = victims.cluster.managers.iter().map(|m| m.control()).collect();
-        let managers = open_all(&sockets, 1).await?;
+        let managers = victims.servers().await?;
         let prefix = format!("failover-{number}-");
         let writers = Writers::start(&managers, usize::from(self.writers), &prefix);
-        let leader = victims.cluster.leader().await?;
+        let leader = victims.leader().await?;
         writers.acknowledged_since(Instant::now(), ACKNOWLEDGED_MIN).await?;
 
         let gone_at = victims.fail(leader, self.fault())?;
-        let new = new_leader(&victims.cluster, leader).await?;
+        let new = new_leader(victims, managers.len(), leader).await?;
         let elected = gone_at.elapsed();
         writers.acknowledged_since(Instant::now(), ACKNOWLEDGED_MIN).await?;
-        victims.repair(leader, self.fault()).await?;
-        let count = victims.cluster.managers.len();
-        victims.cluster.managers[new].wait_until_ready(count, count).await?;
+        victims.repair(leader, new, self.fault()).await?;
         let history = writers.stop().await?;
 
         let pause = match self.graceful {
@@ -178,16 +180,13 @@ impl Failover {
                 elected_ms.max,
             );
         }
-        if let Some(path) = &self.json {
-            let text = match all {
-                [only] => serde_json::to_string_pretty(only)?,
-                several => serde_json::to_string_pretty(several)?,
-            };
-            fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))?;
+        match all {
+            [only] => write_json(self.json.as_deref(), only)?,
+            several => write_json(self.json.as_deref(), &several)?,
         }
         let usual = Duration::from_millis(if self.graceful { 300 } else { 2000 });
         let bar = self.bar.unwrap_or(usual);
-        for results in all {
+        for results in all.iter().filter(|results| Some(&results.program) != self.nomad.as_ref()) {
             anyhow::ensure!(
                 results.pause_ms.median <= bar.as_secs_f64() * 1e3,
                 "the median pause with {} is longer than {}",
@@ -200,12 +199,11 @@ impl Failover {
 }
 
 /// Waits until a manager other than `old` is the leader.
-async fn new_leader(cluster: &SkepdCluster, old: usize) -> anyhow::Result<usize> {
-    let others = || cluster.managers.iter().enumerate().filter(|(place, _)| *place != old);
+async fn new_leader(victims: &Victims, count: usize, old: usize) -> anyhow::Result<usize> {
     let elected = async {
         loop {
-            for (place, manager) in others() {
-                if manager.status().await.is_ok_and(|s| s.is_leader) {
+            for place in (0..count).filter(|place| *place != old) {
+                if victims.leads(place).await {
                     return place;
                 }
             }
@@ -216,7 +214,7 @@ async fn new_leader(cluster: &SkepdCluster, old: usize) -> anyhow::Result<usize>
 }
 
 /// Compares the objects in the cluster with the acknowledged writes, and removes them.
-async fn audit(manager: &Manager, prefix: &str, history: &History) -> anyhow::Result<Audit> {
+async fn audit(manager: &Server, prefix: &str, history: &History) -> anyhow::Result<Audit> {
     let mut client = manager.client(0);
     let held =
         client.list(Kind::Config, prefix).await.context("cannot list the written objects")?;

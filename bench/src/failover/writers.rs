@@ -16,7 +16,10 @@ use skep_testkit::{
 use tokio::task::JoinHandle;
 
 use super::history::{Acknowledged, History};
-use crate::manager::{Client, Kind, Manager};
+use crate::{
+    manager::Kind,
+    objects::{Client, Server},
+};
 
 /// Interval between the writes of one writer: short enough to measure a pause of milliseconds, long enough to check all
 /// writes.
@@ -33,7 +36,7 @@ pub struct Writers {
 
 impl Writers {
     /// Starts `count` writers, spread over the managers. The names of their objects begin with `prefix`.
-    pub fn start(managers: &[Manager], count: usize, prefix: &str) -> Writers {
+    pub fn start(managers: &[Server], count: usize, prefix: &str) -> Writers {
         let history = Arc::new(Mutex::new(History::default()));
         let stopped = Arc::new(AtomicBool::new(false));
         let writer = |number: usize| Writer {

@@ -46,18 +46,22 @@ impl Cluster {
         Cluster { target, dashboard: None, started: Started::Nothing }
     }
 
+    /// Gives the target a name.
+    pub fn named(mut self, name: &str) -> Cluster {
+        self.target.name = name.to_owned();
+        self
+    }
+
     /// Opens dashboards at the leader.
     pub fn with_dashboards(mut self, count: u8) -> anyhow::Result<Cluster> {
         self.dashboard = Some(dashboards::open(&self.target.sockets[0], count)?);
-        self.target.name = dashboards::TARGET.to_owned();
         Ok(self)
     }
 
     /// Creates users, and gives the target this name.
-    pub async fn with_users(mut self, name: &str, count: u16) -> anyhow::Result<Cluster> {
+    pub async fn with_users(self, name: &str, count: u16) -> anyhow::Result<Cluster> {
         crate::users::create(&self.target.sockets[0], count).await?;
-        self.target.name = name.to_owned();
-        Ok(self)
+        Ok(self.named(name))
     }
 
     /// Its control sockets and processes; the leader first.

@@ -12,7 +12,7 @@ use std::{
 use serde::Serialize;
 use tokio::{task::JoinSet, time::sleep};
 
-use crate::docker_api::client::Client;
+use crate::http::Client;
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 

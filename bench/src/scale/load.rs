@@ -19,12 +19,16 @@ use super::{
     workers::{JoinOptions, Request},
 };
 
-/// Interval of the checks for running tasks: a tenth of the shortest measurement.
+/// Interval of the questions to the managers.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Interval of the questions to the workers: a tenth of the shortest measurement.
+const COUNT_INTERVAL: Duration = Duration::from_millis(10);
 /// Time between the join of the workers and the load, for background work of the joins.
 const SETTLE: Duration = Duration::from_secs(2);
 /// Maximum number of attempts to drain the managers.
 const DRAIN_ATTEMPTS: u32 = 20;
+/// Timeout of a plain load.
+const START_LIMIT: Duration = Duration::from_secs(600);
 /// Image of simulated tasks that follow a script.
 const IMAGE: &str = "sim:run";
 
@@ -48,6 +52,36 @@ pub struct Load {
     pub limit: Duration,
     /// Number of the round.
     pub round: u32,
+}
+
+impl Load {
+    /// Tasks without networks and faults.
+    pub fn plain(nodes: usize, tasks: usize, services: usize, round: u32) -> Load {
+        let (script, faults, observe) = Default::default();
+        Load {
+            nodes,
+            tasks,
+            services,
+            networks: 0,
+            script,
+            faults,
+            observe,
+            limit: START_LIMIT,
+            round,
+        }
+    }
+
+    /// Starts its workers and services, and waits until all tasks run.
+    pub async fn start(
+        &self,
+        control: &mut ControlClient<Channel>,
+    ) -> anyhow::Result<(WorkerProcesses, Vec<String>)> {
+        let mut workers = join_workers(control, self.nodes, 0).await?;
+        let services = create(control, self, &[]).await?;
+        let running = wait(control, &mut workers, &services, self, Instant::now()).await?;
+        anyhow::ensure!(running == self.tasks, "{running} of {} tasks run", self.tasks);
+        Ok((workers, services))
+    }
 }
 
 /// Drains the managers, and starts the workers. Returns when all of them have a session. `freezing` of the workers can
@@ -160,7 +194,7 @@ pub async fn wait_for_reports(
     start: Instant,
 ) -> anyhow::Result<()> {
     while workers.count(&Request::Count)? < count && start.elapsed() < load.limit {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(COUNT_INTERVAL).await;
     }
     Ok(())
 }

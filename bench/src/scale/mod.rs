@@ -5,7 +5,7 @@ pub mod cluster;
 mod dashboards;
 pub mod faults;
 mod idle;
-mod listers;
+pub mod listers;
 pub mod load;
 mod measure;
 mod measured;
@@ -19,12 +19,16 @@ mod usage;
 mod worker_process;
 mod workers;
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 use anyhow::Context as _;
 use clap::ValueEnum;
 
-use crate::{clusters::skepd_program, target::Target};
+use crate::{
+    clusters::{named_skepd_programs, skepd_programs},
+    output::{write, write_json},
+    target::Target,
+};
 use cluster::Cluster;
 use faults::{Faults, Freeze};
 use load::Load;
@@ -109,9 +113,9 @@ pub struct Scale {
     /// Timeout of a measurement; the report then counts the tasks that run
     #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = humantime::parse_duration)]
     limit: Duration,
-    /// Path of skepd [default: in the folder of this program]
+    /// Path of skepd; repeat it to compare programs in turn [default: in the folder of this program]
     #[arg(long, value_name = "PROGRAM")]
-    skepd: Option<PathBuf>,
+    skepd: Vec<PathBuf>,
     /// Also write all results to this file as JSON
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
@@ -147,7 +151,7 @@ impl Scale {
     async fn measure_loads(&self) -> anyhow::Result<()> {
         let mut measured = Vec::new();
         for load in self.loads() {
-            for name in &self.names() {
+            for name in &self.names()? {
                 let Load { round, nodes, tasks, networks, .. } = load;
                 let result = self.measure(name, &load).await.with_context(|| {
                     format!(
@@ -166,10 +170,9 @@ impl Scale {
         if let Some(cost) = dashboards::cost(&report.measured) {
             println!("\n{cost}");
         }
-        self.write_json(&report.json())?;
+        write_json(self.json.as_deref(), &report.json())?;
         if let Some(path) = &self.plot {
-            let picture = plot::svg(&report.measured);
-            fs::write(path, picture).with_context(|| format!("cannot write {}", path.display()))?;
+            write(path, &plot::svg(&report.measured))?;
         }
         let failures: Vec<String> = report.measured.iter().filter_map(Measured::failure).collect();
         anyhow::ensure!(failures.is_empty(), "{}", failures.join("\n"));
@@ -179,7 +182,7 @@ impl Scale {
     async fn measure_idle(&self, time: Duration) -> anyhow::Result<()> {
         let mut measured = Vec::new();
         for nodes in (0..self.rounds).flat_map(|_| &self.nodes) {
-            for name in &self.names() {
+            for name in &self.names()? {
                 let cluster = self.cluster(name).await?;
                 let result = idle::measure(&cluster, *nodes, time).await;
                 cluster.stop().await?;
@@ -187,16 +190,10 @@ impl Scale {
             }
         }
         println!("{}", idle::table(&measured));
-        self.write_json(&serde_json::json!({ "idle": measured }))?;
+        write_json(self.json.as_deref(), &serde_json::json!({ "idle": measured }))?;
         let lost: usize = measured.iter().map(|idle| idle.lost_nodes).sum();
         anyhow::ensure!(lost == 0, "healthy workers were down or unknown {lost} times");
         Ok(())
-    }
-
-    fn write_json(&self, value: &serde_json::Value) -> anyhow::Result<()> {
-        let Some(path) = &self.json else { return Ok(()) };
-        let text = serde_json::to_string_pretty(value)?;
-        fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
     }
 
     /// All loads, in the order of their measurement.
@@ -231,12 +228,17 @@ impl Scale {
         loads
     }
 
-    fn names(&self) -> Vec<String> {
+    fn names(&self) -> anyhow::Result<Vec<String>> {
         if !self.cluster.is_empty() {
-            return self.cluster.iter().map(|target| target.name.clone()).collect();
+            return Ok(self.cluster.iter().map(|target| target.name.clone()).collect());
         }
-        let dashboards = self.dashboards.map(|_| dashboards::TARGET);
-        self.target.names().iter().copied().chain(dashboards).map(str::to_owned).collect()
+        let mut names = Vec::new();
+        if self.target != Kind::Docker {
+            names.extend(named_skepd_programs(&self.skepd)?.into_iter().map(|(name, _)| name));
+        }
+        names.extend((self.target != Kind::Skep).then(|| "docker".to_owned()));
+        names.extend(self.dashboards.map(|_| dashboards::TARGET.to_owned()));
+        Ok(names)
     }
 
     async fn measure(&self, name: &str, load: &Load) -> anyhow::Result<Measured> {
@@ -252,8 +254,12 @@ impl Scale {
             Some(target) => Ok(Cluster::given(target.clone())),
             None if name == "docker" => Cluster::docker(self.managers).await,
             None => {
-                let program = skepd_program(self.skepd.as_deref())?;
-                let cluster = Cluster::skep(&program, usize::from(self.managers)).await?;
+                let programs = skepd_programs(&self.skepd)?;
+                let program = programs
+                    .iter()
+                    .find(|program| program.as_os_str() == name)
+                    .unwrap_or(&programs[0]);
+                let cluster = Cluster::skep(program, usize::from(self.managers)).await?.named(name);
                 match self.dashboards {
                     Some(count) if name == dashboards::TARGET => cluster.with_dashboards(count),
                     _ => Ok(cluster),

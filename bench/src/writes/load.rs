@@ -8,13 +8,13 @@ use std::{
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::future::try_join_all;
 use rand::Rng as _;
 use serde::Serialize;
-use tonic::Status;
 
 use crate::{
-    manager::{Client, Kind, Manager},
+    manager::Kind,
+    objects::{Client, Server},
     process::{cpu_time, cpu_time_of_all},
     statistics::quantile,
     target::Target,
@@ -28,7 +28,7 @@ pub struct Load<'a> {
     /// The target.
     pub target: &'a Target,
     /// Its managers, which the writers use in turn.
-    pub managers: &'a [Manager],
+    pub managers: &'a [Server],
     /// Type of the created objects.
     pub kind: Kind,
     /// Size of each object.
@@ -119,12 +119,18 @@ impl Load<'_> {
     }
 
     async fn remove(&self, created: Vec<Created>) -> anyhow::Result<()> {
-        let removals = created.into_iter().enumerate().map(|(number, created)| {
+        let remove = async |(number, share): (usize, &[Created])| {
             let mut client = self.client(number);
-            async move { client.remove(self.kind, created.id).await }
-        });
-        let removed = stream::iter(removals).buffer_unordered(REMOVERS).try_collect::<()>();
-        removed.await.context("cannot remove the created objects")
+            for created in share {
+                client.remove(self.kind, created.id.clone()).await?;
+            }
+            anyhow::Ok(())
+        };
+        let shares = created.chunks(created.len().div_ceil(REMOVERS).max(1));
+        try_join_all(shares.enumerate().map(remove))
+            .await
+            .map(drop)
+            .context("cannot remove the created objects")
     }
 }
 
@@ -142,7 +148,7 @@ struct Writer {
 }
 
 impl Writer {
-    async fn write(mut self) -> Result<Vec<Created>, Status> {
+    async fn write(mut self) -> anyhow::Result<Vec<Created>> {
         let mut created = Vec::new();
         loop {
             let start = Instant::now();

@@ -4,14 +4,16 @@
 mod load;
 mod report;
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 use anyhow::Context as _;
-use skep_ca::users::UserToken;
 
 use crate::{
-    clusters::{Via, skepd_programs, start_docker, start_skep},
-    manager::{Kind, Manager, open_all},
+    clusters::{Via, named_skepd_programs, skepd_programs, start_docker, start_skep},
+    manager::{Kind, open_all},
+    nomad::Nomad,
+    objects::{HttpApi, Server},
+    output::write_json,
     process::peak_resident_bytes,
     target::Target,
 };
@@ -37,6 +39,15 @@ pub struct Writes {
     /// Start this many Docker Engines as managers, as target "docker" (needs root)
     #[arg(long, value_name = "MANAGERS")]
     docker_cluster: Option<u8>,
+    /// Start this many Nomad servers, as target "nomad", and write variables over HTTP (needs root)
+    #[arg(long, value_name = "SERVERS", value_parser = clap::value_parser!(u8).range(1..=7))]
+    nomad_cluster: Option<u8>,
+    /// Path of nomad
+    #[arg(long, value_name = "PROGRAM", default_value = "nomad")]
+    nomad: PathBuf,
+    /// Write to skepd through Docker's Engine API over HTTP, with a connection for each writer, instead of gRPC
+    #[arg(long, requires = "self_cluster", conflicts_with_all = ["target", "users", "docker_cluster"])]
+    http: bool,
     /// Path of skepd; repeat it to compare programs in turn [default: in the folder of this program]
     #[arg(long, value_name = "PROGRAM")]
     skepd: Vec<PathBuf>,
@@ -79,18 +90,14 @@ impl Writes {
             self.writers.iter().all(|w| *w > 0) && !self.writers.is_empty(),
             "--writers: each number must be at least 1"
         );
-        let mut targets = self.target.clone();
+        let (mut targets, mut servers) = (self.target.clone(), Vec::new());
         // Dropping these stops the clusters.
-        let mut own = Vec::new();
-        let mut docker = None;
+        let (mut own, mut docker, mut nomad) = (Vec::new(), None, None);
         if let Some(count) = self.self_cluster {
-            for program in skepd_programs(&self.skepd)? {
-                let (cluster, mut target) = start_skep(&program, count, self.via).await?;
-                if self.skepd.len() > 1 {
-                    target.name = program.display().to_string();
-                }
+            for (name, program) in named_skepd_programs(&self.skepd)? {
+                let (cluster, target) = start_skep(&program, count, self.via).await?;
                 own.push(cluster);
-                targets.push(target);
+                targets.push(Target { name, ..target });
             }
         }
         let mut token = None;
@@ -109,11 +116,33 @@ impl Writes {
             docker = Some(hosts);
             targets.push(target);
         }
+        for target in &targets {
+            let opened = open_all(&target.sockets, usize::from(self.connections)).await;
+            let mut opened = opened.with_context(|| format!("target {}", target.name))?;
+            for manager in opened.iter_mut().filter(|_| token.is_some()) {
+                manager.write_in_stack(token.clone().filter(|_| target.name == DEPLOYER));
+            }
+            let beside = |socket: &PathBuf| {
+                Server::Http(HttpApi::Docker(socket.with_file_name("docker.sock")))
+            };
+            servers.push(match self.http {
+                true => target.sockets.iter().map(beside).collect(),
+                false => opened.into_iter().map(Server::Control).collect(),
+            });
+        }
+        if let Some(count) = self.nomad_cluster {
+            let nomad = nomad.insert(Nomad::start(&self.nomad, count.into()).await?);
+            let (leader, apis) = (nomad.leader().await?, nomad.apis());
+            let used = if self.via == Via::Leader { &apis[leader..=leader] } else { &apis };
+            servers
+                .push(used.iter().map(|api| Server::Http(HttpApi::Nomad(api.clone()))).collect());
+            targets.push(Target { name: "nomad".into(), sockets: Vec::new(), pids: nomad.pids() });
+        }
         anyhow::ensure!(
             !targets.is_empty(),
-            "nothing to measure: set --target, --self-cluster or --docker-cluster"
+            "nothing to measure: set --target, --self-cluster, --docker-cluster or --nomad-cluster"
         );
-        let measured = self.measure(&targets, token).await?;
+        let measured = self.measure(&targets, &servers).await?;
         let report = Report {
             object: self.object,
             payload_bytes: self.payload,
@@ -124,10 +153,7 @@ impl Writes {
             measured,
         };
         println!("{}", report.table());
-        if let Some(path) = &self.json {
-            let text = serde_json::to_string_pretty(&report.json())?;
-            fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))?;
-        }
+        write_json(self.json.as_deref(), &report.json())?;
         drop(own);
         match docker {
             Some(hosts) => Ok(tokio::task::spawn_blocking(|| hosts.stop()).await??),
@@ -138,30 +164,21 @@ impl Writes {
     async fn measure(
         &self,
         targets: &[Target],
-        token: Option<UserToken>,
+        managers: &[Vec<Server>],
     ) -> anyhow::Result<Vec<Measured>> {
-        let mut managers: Vec<Vec<Manager>> = Vec::new();
-        for target in targets {
-            let opened = open_all(&target.sockets, usize::from(self.connections)).await;
-            let mut opened = opened.with_context(|| format!("target {}", target.name))?;
-            for manager in opened.iter_mut().filter(|_| token.is_some()) {
-                manager.write_in_stack(token.clone().filter(|_| target.name == DEPLOYER));
-            }
-            managers.push(opened);
-        }
         let load = |target, managers| Load {
             target,
             managers,
             kind: self.object,
             payload_bytes: self.payload,
         };
-        for (target, managers) in targets.iter().zip(&managers) {
+        for (target, managers) in targets.iter().zip(managers) {
             load(target, managers).run(WARM_UP_WRITERS, WARM_UP).await?;
         }
         let mut measured = Vec::new();
         for round in 1..=self.rounds {
             for writers in &self.writers {
-                for (target, managers) in targets.iter().zip(&managers) {
+                for (target, managers) in targets.iter().zip(managers) {
                     let result = load(target, managers).run(*writers, self.window).await;
                     let result = result.with_context(|| {
                         format!("round {round}, {writers} writers, target {}", target.name)

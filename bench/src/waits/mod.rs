@@ -1,0 +1,124 @@
+//! `skep-bench waits`: what the operator of a small swarm waits for, on three real engines that are all managers. Skep and stock
+//! Docker get the same commands, from Docker's client.
+
+mod engine_log;
+mod swarm;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use serde::Serialize;
+use serde_json::json;
+use skep_testkit::docker_hosts::DockerHosts;
+
+use self::{engine_log::Wait, swarm::Swarm};
+use crate::{
+    clusters::named_skepd_programs,
+    output::{table, write_json},
+    statistics::Summary,
+};
+
+/// An event, by its name in reports.
+type Event = (&'static str, fn(&mut Swarm<'_>) -> anyhow::Result<Wait>);
+
+/// Each one begins where the last has ended.
+const EVENTS: [Event; 5] = [
+    ("deploy", |swarm| swarm.deploy()),
+    ("update", |swarm| swarm.update()),
+    ("crash", |swarm| swarm.crash()),
+    ("power cut", |swarm| swarm.cut_power()),
+    ("lost node", |swarm| swarm.lose_node()),
+];
+
+/// Measure what the operator of a small swarm waits for.
+#[derive(Debug, clap::Args)]
+pub struct Waits {
+    /// The skepd to start; repeat it to compare versions [default: the one beside this program]
+    #[arg(long, value_name = "PROGRAM")]
+    skepd: Vec<PathBuf>,
+    /// Do not measure stock Docker
+    #[arg(long)]
+    no_docker: bool,
+    /// Number of rounds, each on new machines
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
+    /// Also write all results to this file as JSON
+    #[arg(long, value_name = "FILE")]
+    json: Option<PathBuf>,
+}
+
+#[derive(Serialize)]
+struct Measured {
+    target: String,
+    event: &'static str,
+    #[serde(flatten)]
+    wait: Wait,
+}
+
+impl Waits {
+    /// Measures and prints.
+    pub fn run(self) -> anyhow::Result<()> {
+        let mut targets = Vec::new();
+        for (name, program) in named_skepd_programs(&self.skepd)? {
+            targets.push((name, Some(program.canonicalize()?)));
+        }
+        targets.extend((!self.no_docker).then(|| ("docker".to_owned(), None)));
+        let mut measured = Vec::new();
+        for round in 1..=self.rounds {
+            for (name, skepd) in &targets {
+                measured.extend(
+                    measure(name, skepd.as_deref())
+                        .with_context(|| format!("round {round}, target {name}"))?,
+                );
+            }
+        }
+        let row = |event: &str, target: &str| {
+            let rounds = measured.iter().filter(|m| m.event == event && m.target == target);
+            let shown = |value: fn(&Wait) -> f64, digits| {
+                Summary::shown(rounds.clone().map(|m| value(&m.wait)), digits)
+            };
+            [
+                event.to_owned(),
+                target.to_owned(),
+                shown(|wait| wait.seconds, 2),
+                shown(|wait| wait.seconds - wait.control_ms / 1e3, 2),
+                shown(|wait| wait.control_ms, 0),
+                shown(|wait| wait.longest_step_ms, 0),
+            ]
+        };
+        let rows =
+            EVENTS.iter().flat_map(|(event, _)| targets.iter().map(|(name, _)| row(event, name)));
+        println!(
+            "{}",
+            table(
+                [
+                    "EVENT",
+                    "TARGET",
+                    "ALL, S",
+                    "ENGINES, S",
+                    "CONTROL PLANE, MS",
+                    "LONGEST STEP, MS"
+                ],
+                rows
+            )
+        );
+        write_json(self.json.as_deref(), &json!({ "measurements": measured }))
+    }
+}
+
+fn measure(target: &str, skepd: Option<&Path>) -> anyhow::Result<Vec<Measured>> {
+    let hosts = DockerHosts::start(3)?;
+    let mut swarm = Swarm::form(hosts.hosts(), skepd)?;
+    let mut measured = Vec::new();
+    for (event, cause) in EVENTS {
+        let wait = cause(&mut swarm).context(event)?;
+        eprintln!(
+            "{target}: {event} {:.2} s, {:.0} ms of it in the control plane",
+            wait.seconds, wait.control_ms
+        );
+        measured.push(Measured { target: target.to_owned(), event, wait });
+    }
+    drop(swarm);
+    hosts.stop()?;
+    Ok(measured)
+}

@@ -2,6 +2,7 @@
 //!
 //! A single change is sent at once. In a burst that would send each node a message for its first task and others for the
 //! rest. So the more nodes have changes, the longer those of each are gathered, and the messages are spread over time.
+//! Only while few nodes have changes does each get its first ones after a pause at once.
 
 use std::{
     sync::{
@@ -24,6 +25,9 @@ const BURST_MESSAGES: u32 = 200;
 /// of one decision of the scheduler together.
 const MESSAGE_INTERVAL_MIN: Duration = Duration::from_millis(5);
 
+/// Time without a message to a node after which its next changes begin a burst.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+
 /// The rate over all sessions. All times are of the same clock.
 #[derive(Debug, Default)]
 pub(super) struct MessageRate {
@@ -41,6 +45,9 @@ impl MessageRate {
     /// because there may be more by that time.
     pub fn gather_until(&self, first_change: Duration, last_message: Duration) -> Duration {
         let others = self.waiting.count().saturating_sub(1);
+        if others < BURST_MESSAGES as usize && first_change >= last_message + PAUSE_MIN {
+            return first_change;
+        }
         let gathered = first_change + time_for(others, MESSAGES_PER_SECOND);
         gathered.max(last_message + MESSAGE_INTERVAL_MIN)
     }
@@ -99,10 +106,11 @@ mod tests {
     fn the_more_nodes_have_changes_the_longer_they_are_gathered() {
         let rate = MessageRate::default();
         let mut waiting = 0;
-        for (nodes, expected) in [(1, 0), (101, 25), (1_001, 250), (10_001, 2_500)] {
+        for (nodes, after_pause, in_burst) in [(1, 0, 0), (101, 0, 25), (1_001, 250, 250), (10_001, 2_500, 2_500)] {
             (waiting..nodes).for_each(|_| rate.waiting().add());
             waiting = nodes;
-            assert_eq!(rate.gather_until(ms(5_000), ms(1_000)), ms(5_000 + expected), "{nodes}");
+            assert_eq!(rate.gather_until(ms(5_000), ms(1_000)), ms(5_000 + after_pause), "{nodes}");
+            assert_eq!(rate.gather_until(ms(5_000), ms(4_900)), ms(5_000 + in_burst), "{nodes}");
         }
         (1..waiting).for_each(|_| rate.waiting().remove());
         assert_eq!(rate.gather_until(ms(5_000), ms(4_999)), ms(5_004), "a message was just sent");

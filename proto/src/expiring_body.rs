@@ -100,7 +100,7 @@ where
 
 #[cfg(test)]
 mod tests {
-    use http_body_util::{BodyExt as _, Full};
+    use http_body_util::{BodyExt as _, Full, StreamBody};
     use tokio::time::sleep;
 
     use super::*;
@@ -120,5 +120,18 @@ mod tests {
         drop(slow);
         assert!(Arc::strong_count(&guard) == 1 && text.is_unique());
         assert!(stalled.frame().await.unwrap().is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_answer_of_small_frames_expires_too() {
+        let frame = || Ok::<_, StdError>(Frame::data(Bytes::from(vec![0; PIECE_BYTES / 2 + 1])));
+        let frames =
+            StreamBody::new(tonic::codegen::tokio_stream::iter(std::iter::repeat_with(frame)));
+        let mut body = ExpiringBody::new(frames, ());
+        for _ in 0..2 {
+            body.frame().await.unwrap().unwrap();
+        }
+        sleep(3 * READ_CHECK_INTERVAL).await;
+        assert!(body.frame().await.unwrap().is_err());
     }
 }

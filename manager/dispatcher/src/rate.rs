@@ -106,7 +106,9 @@ mod tests {
     fn the_more_nodes_have_changes_the_longer_they_are_gathered() {
         let rate = MessageRate::default();
         let mut waiting = 0;
-        for (nodes, after_pause, in_burst) in [(1, 0, 0), (101, 0, 25), (1_001, 250, 250), (10_001, 2_500, 2_500)] {
+        for (nodes, after_pause, in_burst) in
+            [(1, 0, 0), (101, 0, 25), (1_001, 250, 250), (10_001, 2_500, 2_500)]
+        {
             (waiting..nodes).for_each(|_| rate.waiting().add());
             waiting = nodes;
             assert_eq!(rate.gather_until(ms(5_000), ms(1_000)), ms(5_000 + after_pause), "{nodes}");

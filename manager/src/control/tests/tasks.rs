@@ -54,6 +54,33 @@ async fn tasks_are_filtered() {
 }
 
 #[tokio::test]
+async fn a_brief_task_has_what_a_table_shows_and_its_stack() {
+    use futures::TryStreamExt as _;
+    use skep_objects::labels::STACK;
+    use skep_proto::skep::{ListTaskPagesRequest, lists_server::Lists as _};
+
+    let h = Harness::new();
+    let labels = [(STACK.to_owned(), "shop".to_owned())].into();
+    let brief = Task {
+        service_annotations: Some(Annotations { labels, ..Default::default() }),
+        ..task("t1", "web", 1, "n1")
+    };
+    let mut whole = Task { networks: vec![Default::default()], ..brief.clone() };
+    whole.service_annotations.get_or_insert_default().labels.insert("tier".into(), "web".into());
+    let whole = h.put(whole).await;
+    let pages = async |brief| {
+        let pages = h
+            .control
+            .list_task_pages(Request::new(ListTaskPagesRequest { filters: None, brief }))
+            .await;
+        pages.unwrap().into_inner().map_ok(|page| page.tasks).try_concat().await.unwrap()
+    };
+    assert_eq!(pages(false).await, [Task::clone(&whole)]);
+    let meta = Some(Meta { created_at: whole.meta.unwrap().created_at, ..Default::default() });
+    assert_eq!(pages(true).await, [Task { meta, ..brief }]);
+}
+
+#[tokio::test]
 async fn a_task_is_up_to_date_when_it_is_what_its_service_asks_for() {
     let h = Harness::new();
     let version = |index| Some(Version { index });

@@ -231,7 +231,11 @@ fn faults(leader: &Machine, follower: &Machine, worker: &Machine) {
     session.expect("code=137");
 
     let session = echoing(follower, "skep exec -i shop_web.1 cat");
+    let container = worker.engine_docker(&["ps", "-q", "--filter", "name=shop_web.1"]).unwrap();
+    let of_docker = echoing(follower, &format!("docker exec -i {container} cat"));
     worker.kill_skepd();
+    of_docker.expect("the output of the command broke off");
+    of_docker.expect("code=1");
     session.expect("the connection to skepd on node");
     session.expect("code=125");
     follower.refuses(

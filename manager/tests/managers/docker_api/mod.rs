@@ -3,6 +3,7 @@
 
 mod client;
 mod failover;
+mod long_lists;
 mod ports;
 mod request_path;
 mod slow_readers;

@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use futures::future::BoxFuture;
 use skep_api::{ControlSocket, ServerTls};
 use tokio_util::sync::CancellationToken;
 
@@ -55,7 +56,15 @@ pub fn bind(path: &Path) -> anyhow::Result<Bound> {
 
 /// Serves the socket for a daemon until `shutdown` fires and calls have ended.
 pub async fn serve(bound: Bound, path: impl Into<RequestPath>, shutdown: CancellationToken) {
-    let path = path.into();
+    serve_boxed(bound, path.into(), shutdown).await;
+}
+
+/// Boxed and not generic, so that callers in other crates do not compile the server again.
+fn serve_boxed(
+    bound: Bound,
+    path: RequestPath,
+    shutdown: CancellationToken,
+) -> BoxFuture<'static, ()> {
     let _ = bound.tls.daemon.set(path.daemon().clone());
-    bound.socket.serve(path, shutdown).await;
+    Box::pin(bound.socket.serve(path, shutdown))
 }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
-use futures::FutureExt as _;
+use futures::{FutureExt as _, future::BoxFuture};
 use skep_api::{certificate_subject, gateway::NO_LEADER, listener::SocketFile};
 use skep_client::entrance::Entrance;
 use skep_docker::{
@@ -180,7 +180,19 @@ async fn bind_addresses(
 
 /// Serves them until `shutdown`.
 pub async fn run(listeners: Listeners, path: impl Into<RequestPath>, shutdown: CancellationToken) {
-    let path = path.into();
+    run_boxed(listeners, path.into(), shutdown).await;
+}
+
+/// Boxed and not generic, so that callers in other crates do not compile the server again.
+fn run_boxed(
+    listeners: Listeners,
+    path: RequestPath,
+    shutdown: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(serve_all(listeners, path, shutdown))
+}
+
+async fn serve_all(listeners: Listeners, path: RequestPath, shutdown: CancellationToken) {
     let daemon = path.daemon().clone();
     let mut tasks = JoinSet::new();
     if let Some(engine) = listeners.engine.clone().filter(|_| !listeners.sockets.is_empty()) {

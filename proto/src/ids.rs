@@ -65,12 +65,14 @@ impl Id {
 }
 
 impl Ord for Id {
+    #[inline]
     fn cmp(&self, other: &Id) -> Ordering {
         compare(&self.bytes, &other.bytes)
     }
 }
 
 impl PartialOrd for Id {
+    #[inline]
     fn partial_cmp(&self, other: &Id) -> Option<Ordering> {
         Some(self.cmp(other))
     }

@@ -18,12 +18,14 @@ const HASHED: u8 = u8::MAX;
 pub struct Key([u8; SIZE]);
 
 impl Ord for Key {
+    #[inline]
     fn cmp(&self, other: &Key) -> Ordering {
         ids::compare(&self.0, &other.0)
     }
 }
 
 impl PartialOrd for Key {
+    #[inline]
     fn partial_cmp(&self, other: &Key) -> Option<Ordering> {
         Some(self.cmp(other))
     }

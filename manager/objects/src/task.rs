@@ -16,6 +16,7 @@ pub const REJECTED_BY_CONSTRAINT_ENFORCER: &str = "task rejected by constraint e
 const REJECTED_BY_VOLUME_ENFORCER: &str = "task rejected by volume enforcer";
 
 /// The observed state, as a number that can be compared. A task without a status is new.
+#[inline]
 pub fn state(task: &Task) -> i32 {
     task.status.as_ref().map_or(TaskState::New as i32, |status| status.state)
 }

@@ -2,6 +2,7 @@
 
 use std::{future::pending, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
@@ -141,7 +142,7 @@ impl Daemon {
         config: Config,
         clock: Clock,
         shutdown: CancellationToken,
-    ) -> Result<(Daemon, impl Future<Output = ()> + Send + 'static), NodeError> {
+    ) -> Result<(Daemon, BoxFuture<'static, ()>), NodeError> {
         match skep_api::fd_limit::raise() {
             Ok(limit) => info!(?limit, "limit of open files"),
             Err(error) => warn!(%error, "raising the limit of open files failed"),
@@ -160,7 +161,7 @@ impl Daemon {
             _lock: lock,
         };
         let schedule = ScheduleStatus::default();
-        Ok((Daemon { requests, state, config, schedule }, actor.run(inbox, shutdown)))
+        Ok((Daemon { requests, state, config, schedule }, Box::pin(actor.run(inbox, shutdown))))
     }
 
     /// The current state.

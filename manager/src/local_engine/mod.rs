@@ -17,6 +17,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use skep_docker::server::engine::Engine;
 use skep_proto::skep::{ContainerAccess, GetStatusResponse};
@@ -85,11 +86,11 @@ pub fn start(
     config: Option<EngineConfig>,
     daemon: Daemon,
     shutdown: CancellationToken,
-) -> impl Future<Output = ()> {
+) -> BoxFuture<'static, ()> {
     if let Some(config) = config {
         daemon.config().engine.paired.get_or_init(|| LocalEngine::new(config));
     }
-    async move {
+    Box::pin(async move {
         match daemon.engine() {
             Some(engine) => {
                 let both = async {
@@ -102,7 +103,7 @@ pub fn start(
             }
             None => shutdown.run_until_cancelled(pair::release_engine(&daemon)).await,
         };
-    }
+    })
 }
 
 /// The result of the last pass.

@@ -24,7 +24,7 @@ use skep_proto::skep::{
         self as Operation, CreateExec, GetArchive, Inspect, InspectExec, Logs, PutArchive,
         ResizeExec, StartExec, StatPath, Stats,
     },
-    ExecOptions, ListContainersRequest,
+    ExecOptions, ListContainersRequest, TaskContainer,
     container_frame::Kind,
     list_containers_request::Subject,
 };
@@ -118,25 +118,50 @@ async fn route(
     }
 }
 
-async fn call_for_container(
-    context: &Context,
-    id: &str,
-    operation: Operation,
-) -> Result<Option<ContainerCall>, ApiError> {
+/// Answers what matches no route. A container that runs on another node is not reported as missing: `docker rm --force` would take that
+/// for success.
+pub(super) async fn fallback(
+    context: State<Arc<Context>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let path = request.uri().path().strip_prefix("/containers/");
+    let id = path.and_then(|path| path.split('/').next()).map(str::to_owned);
+    let answer = local::answer(context.clone(), request).await;
+    if answer.as_ref().map_or_else(ApiError::status, Response::status) == StatusCode::NOT_FOUND
+        && let Some(id) = id
+        && let [TaskContainer { is_running: true, name, hostname, .. }] =
+            &on_other_nodes(&context, &id).await[..]
+    {
+        let text = format!(
+            "the container of {name} runs on {hostname}, and only exec, cp, logs, inspect and stats reach it from here. Ask the Docker Engine of that node, as in docker -H ssh://NODE"
+        );
+        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, text));
+    }
+    answer
+}
+
+/// The containers of tasks with this ID or name; none if the paired engine has one.
+async fn on_other_nodes(context: &Context, id: &str) -> Vec<TaskContainer> {
     if let Some(engine) = &context.engine
         && engine
             .pass(engine::get(&format!("/containers/{id}/json")))
             .await
             .is_ok_and(|found| found.status() != StatusCode::NOT_FOUND)
     {
-        return Ok(None);
+        return Vec::new();
     }
     let request = ListContainersRequest { subject: Some(Subject::Container(id.to_owned())) };
     // A node that is no manager knows only its own containers.
-    let Ok(found) = context.backend.containers().list_containers(request).await else {
-        return Ok(None);
-    };
-    match &found.get_ref().containers[..] {
+    let found = context.backend.containers().list_containers(request).await;
+    found.map(|found| found.into_inner().containers).unwrap_or_default()
+}
+
+async fn call_for_container(
+    context: &Context,
+    id: &str,
+    operation: Operation,
+) -> Result<Option<ContainerCall>, ApiError> {
+    match &on_other_nodes(context, id).await[..] {
         [] => Ok(None),
         [one] if one.is_restricted && operation == Inspect => {
             Ok(Some(ContainerCall::new(&one.task_id, Operation::State)))

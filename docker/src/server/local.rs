@@ -15,7 +15,7 @@ use super::{Context, error::ApiError, reply::Json};
 pub const NO_ENGINE: &str = "this is the control plane of a swarm: containers and images belong to the Docker Engine of a \
     node. Ask that one, as in docker -H ssh://NODE, or start skepd with --engine unix:///var/run/docker.sock";
 
-/// Handles the requests that match no other route.
+/// Passes the request to the paired engine, or answers as an empty engine would.
 pub async fn answer(
     State(context): State<Arc<Context>>,
     request: Request,

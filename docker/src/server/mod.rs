@@ -119,8 +119,8 @@ impl Server {
             .merge(services::routes())
             .merge(swarm::routes())
             .merge(tasks::routes())
-            .method_not_allowed_fallback(local::answer)
-            .fallback(local::answer)
+            .method_not_allowed_fallback(containers::fallback)
+            .fallback(containers::fallback)
             .with_state(Arc::clone(&context));
         Server { context, router, guarded: None }
     }

@@ -149,6 +149,13 @@ fn dockers_client(machine: &Machine, container: &str) {
         container
     );
     assert!(machine.sh(&format!("docker stats --no-stream {container}")).contains("shop_web.1"));
+    for command in ["top", "restart", "rm --force"] {
+        machine.refuses(
+            &format!("docker {command} {container}"),
+            1,
+            "the container of shop_web.1 runs on",
+        );
+    }
     machine.refuses("docker exec 0123456789ab true", 1, "No such container");
 }
 

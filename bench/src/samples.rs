@@ -59,7 +59,7 @@ impl Samples {
         };
         wait::until("all tasks to run", SETTLE_LIMIT, all_run).await?;
         sleep(ROUND_DURATION / 3).await;
-        measure("without reports", &cluster).await?;
+        measure("without reports", 1, &cluster).await?;
         let mut reporting = JoinSet::new();
         for (seed, worker) in (0..).zip(fleet.workers()) {
             reporting.spawn(worker.report_usage(seed, |_| {
@@ -68,7 +68,7 @@ impl Samples {
             sleep(skep_agent::link::REPORT_INTERVAL / u32::try_from(self.workers)?).await;
         }
         sleep(ROUND_DURATION / 3).await;
-        measure("with reports", &cluster).await?;
+        measure("with reports", ROUNDS, &cluster).await?;
         for manager in &cluster.managers {
             let usage =
                 StatsClient::new(manager.channel()).get_usage(GetUsageRequest::default()).await?;
@@ -83,10 +83,10 @@ impl Samples {
     }
 }
 
-async fn measure(what: &str, cluster: &SkepdCluster) -> anyhow::Result<()> {
+async fn measure(what: &str, rounds: usize, cluster: &SkepdCluster) -> anyhow::Result<()> {
     let pids: Vec<u32> = cluster.managers.iter().filter_map(|manager| manager.pid()).collect();
     let mut times = Vec::new();
-    for round in 0..=ROUNDS {
+    for round in 0..=rounds {
         sleep(if round > 0 { ROUND_DURATION } else { Duration::ZERO }).await;
         times.push(pids.iter().map(|pid| process::cpu_time(*pid)).collect::<Result<Vec<_>, _>>()?);
     }

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use crate::{Epoch, Refusal, Ticket, config::PROPOSAL_BYTES_MAX};
 
-/// Maximum queued proposals. The task drains the whole queue each round, so this bounds what arrives during one round.
+/// Maximum queued proposals. The task drains the whole queue for each batch, so this bounds what arrives between two.
 /// A few hundred writers produce far fewer.
 const WAITING_MAX: usize = 8192;
 

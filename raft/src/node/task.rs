@@ -37,6 +37,10 @@ const TAKEN_PER_ROUND_MAX: usize = 1024;
 /// [`Core::notify_commits`]). Longer than a single writer's pause between two writes, and too short to notice.
 const COMMIT_NOTIFY_DELAY: Duration = Duration::from_millis(5);
 
+/// The longest time that proposals wait for the commit of the previous batch. Each batch costs every member a sync and messages,
+/// so a busy group commits more with fewer batches. A group with slow links or disks still has several in flight.
+const BATCH_DELAY_MAX: Duration = Duration::from_millis(5);
+
 /// A tick is late after this many tick lengths.
 const LATE_TICK: u32 = 2;
 
@@ -93,12 +97,22 @@ pub struct NodeState {
     last_tick: Option<Instant>,
     /// When to notify followers of commits.
     notify_commits_at: Option<Instant>,
+    /// When the next batch of proposals stops waiting for the last one.
+    next_batch_at: Option<Instant>,
 }
 
 impl NodeState {
     /// The initial state, with the keys in use and the disk usage of the log store.
     pub fn new(keys_in_use: BTreeSet<KeyId>, sizes: Sizes) -> Self {
         NodeState { keys_in_use: Arc::new(keys_in_use), sizes, ..NodeState::default() }
+    }
+}
+
+/// Resolves at a time, or never.
+async fn due(at: Option<Instant>) {
+    match at {
+        Some(at) => sleep_until(at).await,
+        None => std::future::pending().await,
     }
 }
 
@@ -131,13 +145,8 @@ impl<S: StateMachine> Task<S> {
         messages: &mut Vec<PeerMessage>,
         timing: Timing,
     ) {
-        let notify_commits_at = self.state.notify_commits_at;
-        let notify_due = async {
-            match notify_commits_at {
-                Some(at) => sleep_until(at).await,
-                None => std::future::pending().await,
-            }
-        };
+        let (notify_due, batch_due) =
+            (due(self.state.notify_commits_at), due(self.state.next_batch_at));
         tokio::select! {
             biased;
             length = next_tick => self.tick(length),
@@ -147,7 +156,8 @@ impl<S: StateMachine> Task<S> {
             },
             Some(finished) = inbox.finished.recv() => self.finished(finished),
             _ = inbox.messages.recv_many(messages, TAKEN_PER_ROUND_MAX) => {}
-            () = self.wake.notified() => {}
+            () = batch_due => self.state.next_batch_at = None,
+            () = self.wake.notified(), if self.state.next_batch_at.is_none() => {}
             command = inbox.commands.recv() => match command {
                 Some(command) => self.command(command, timing),
                 None => self.stop(StopReason::Asked),
@@ -185,6 +195,7 @@ impl<S: StateMachine> Task<S> {
     fn take_proposals(&mut self) {
         let drained = self.proposals.drain();
         if !drained.proposals.is_empty() {
+            self.state.next_batch_at = Some(Instant::now() + BATCH_DELAY_MAX);
             let proposals = drained.proposals.into_iter();
             self.core.propose(proposals.map(|proposal| (proposal.ticket, proposal.data)));
         }
@@ -195,8 +206,15 @@ impl<S: StateMachine> Task<S> {
 
     /// Runs the core once.
     fn round(&mut self) {
-        self.take_proposals();
         while self.state.stop.is_none() {
+            if self.core.in_flight() == 0
+                || self.state.next_batch_at.is_some_and(|at| at <= Instant::now())
+            {
+                self.state.next_batch_at = None;
+            }
+            if self.state.next_batch_at.is_none() {
+                self.take_proposals();
+            }
             let output = self.core.ready();
             if output.is_empty() {
                 break;

@@ -15,7 +15,7 @@ use crate::{
 /// Manage a swarm through the control socket of a node, or from another machine
 ///
 /// Exit codes: 0 success; 1 failure; 2 usage error; 3 the request was accepted, but did not take effect in time; 4 skep doctor
-/// found problems; 10 a dry run of a stack found changes.
+/// found problems; 10 a dry run of a stack found changes; 125 skep exec failed itself.
 #[derive(Debug, Parser)]
 #[command(name = "skep", version, max_term_width = 100, disable_help_flag = true)]
 pub struct Arguments {

@@ -5,7 +5,7 @@
 //! `completion` answers Tab, `errors` holds what can go wrong.
 //!
 //! Exit codes: 0 success; 1 failure; 2 usage error; 3 the request was accepted, but did not take effect in time;
-//! 4 a diagnosis found problems; 10 a dry run of a stack found changes.
+//! 4 a diagnosis found problems; 10 a dry run of a stack found changes; 125 `exec` failed itself.
 
 #![forbid(unsafe_code)]
 

@@ -17,6 +17,9 @@ pub struct TaskFilter {
     names: Vec<String>,
     /// States that tasks are in, which the managers have no filter for.
     states: Vec<TaskState>,
+    /// IDs. The managers would take them as alternatives to those that the command asks for.
+    nodes: Vec<String>,
+    services: Vec<String>,
 }
 
 impl TaskFilter {
@@ -27,6 +30,7 @@ impl TaskFilter {
         given: &[String],
     ) -> Result<TaskFilter, Failure> {
         let (mut names, mut states) = (Vec::new(), Vec::new());
+        let (mut nodes, mut services) = (Vec::new(), Vec::new());
         for filter in given {
             let refused = |why: String| Failure::Usage(format!("--filter {filter}: {why}"));
             let (key, value) =
@@ -36,11 +40,11 @@ impl TaskFilter {
                 "name" => names.push(value.into()),
                 "node" => {
                     let node: Node = resolve_node(connection, value).await?;
-                    asked.node_ids.push(node.id);
+                    nodes.push(node.id);
                 }
                 "service" => {
                     let service: Service = resolve(connection, value).await?;
-                    asked.service_ids.push(service.id().to_owned());
+                    services.push(service.id().to_owned());
                 }
                 "desired-state" => asked.desired_states.push(state(value).map_err(refused)?.into()),
                 "state" => states.push(state(value).map_err(refused)?),
@@ -50,13 +54,20 @@ impl TaskFilter {
                 }
             }
         }
-        Ok(TaskFilter { asked, names, states })
+        for (asked, given) in [(&mut asked.node_ids, &nodes), (&mut asked.service_ids, &services)] {
+            if asked.is_empty() {
+                asked.clone_from(given);
+            }
+        }
+        Ok(TaskFilter { asked, names, states, nodes, services })
     }
 
     /// Whether the task passes what the managers did not look at.
     pub fn admits(&self, task: &Task, known: &Names) -> bool {
         let state = task.status.as_ref().map(|s| s.state()).unwrap_or_default();
         (self.states.is_empty() || self.states.contains(&state))
+            && (self.nodes.is_empty() || self.nodes.contains(&task.node_id))
+            && (self.services.is_empty() || self.services.contains(&task.service_id))
             && (self.names.is_empty()
                 || self.names.iter().any(|n| name(task, known).starts_with(n.as_str())))
     }

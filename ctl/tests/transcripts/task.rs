@@ -36,6 +36,16 @@ fn tasks_are_listed_by_service() {
 }
 
 #[test]
+fn a_filter_adds_no_tasks_to_a_list() {
+    let daemon = daemon();
+    let ids = |words: &[&str]| {
+        daemon.skep(&[&["service", "ps", "-q", "--filter", "service=db"], words].concat())
+    };
+    assert_eq!(ids(&["web", "db"]), "service2-task1\n");
+    assert_eq!(ids(&["web"]), "");
+}
+
+#[test]
 fn a_task_is_found_by_an_id_prefix() {
     let daemon = daemon();
     let fields =

@@ -1,7 +1,7 @@
 //! Tasks.
 
 use skep_proto::swarmkit::{
-    GetTaskRequest, ListTasksRequest, RemoveTaskRequest, Task, TaskState,
+    GetTaskRequest, ListTasksRequest, Meta, RemoveTaskRequest, Task, TaskState,
     container_spec::PullOptions, list_tasks_request::Filters,
 };
 
@@ -71,7 +71,7 @@ async fn a_brief_task_has_what_a_table_shows_and_its_stack() {
     let pages = async |brief| {
         let pages = h
             .control
-            .list_task_pages(Request::new(ListTaskPagesRequest { filters: None, brief }))
+            .list_task_pages(tonic::Request::new(ListTaskPagesRequest { filters: None, brief }))
             .await;
         pages.unwrap().into_inner().map_ok(|page| page.tasks).try_concat().await.unwrap()
     };

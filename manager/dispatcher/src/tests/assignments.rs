@@ -86,7 +86,7 @@ async fn a_lone_change_is_sent_at_once_and_a_wave_in_one_message() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_burst_costs_each_node_one_message() {
+async fn a_burst_costs_each_node_two_messages() {
     const TASKS_EACH: usize = 5;
     let names: Vec<String> = (0..100).map(|n| format!("w{n}")).collect();
     let nodes: Vec<_> = names.iter().map(|name| (name.as_str(), State::Unknown)).collect();
@@ -97,7 +97,9 @@ async fn a_burst_costs_each_node_one_message() {
         let request = from(name, AssignmentsRequest { session_id });
         let mut stream = running.dispatcher.assignments(request).await.unwrap().into_inner();
         assert_eq!(stream.next().await.unwrap().unwrap().changes.len(), 0);
-        messages.spawn(async move { stream.next().await.unwrap().unwrap().changes.len() });
+        messages.spawn(
+            stream.take(2).map(|message| message.unwrap().changes.len()).collect::<Vec<_>>(),
+        );
     }
     sleep(seconds(1)).await;
     // In several commits, each with a task for every node, as the scheduler spreads them.
@@ -105,7 +107,10 @@ async fn a_burst_costs_each_node_one_message() {
         .map(|n| task(&format!("t{n}"), &names[n % names.len()], TaskState::Assigned));
     let created = running.store.batch(tasks, |tx, task| tx.create(task)).await;
     assert!(created.iter().all(Result::is_ok));
-    assert_eq!(messages.join_all().await, [TASKS_EACH; 100]);
+    // What the first commit has for a node is sent at once.
+    for changes in tokio::time::timeout(seconds(1), messages.join_all()).await.unwrap() {
+        assert_eq!(changes.iter().sum::<usize>(), TASKS_EACH, "{changes:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

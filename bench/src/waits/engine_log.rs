@@ -11,6 +11,8 @@ use serde::Serialize;
 /// States that an engine leaves without being told.
 const TRANSIENT: [&str; 3] = ["ACCEPTED", "PREPARING", "STARTING"];
 
+const STORED_BY_MANAGER: &str = "dispatcher committed status update";
+
 /// The time from an event until the last task runs.
 #[derive(Debug, PartialEq, Serialize)]
 pub struct Wait {
@@ -27,7 +29,8 @@ pub fn wait(logs: &[String], start: Timestamp, begins_with: Option<&str>) -> Opt
     let (mut work, mut end) = (Vec::new(), None);
     for log in logs {
         let (mut tasks, mut marker) = (HashMap::new(), begins_with);
-        for line in log.lines() {
+        // A stock manager writes into the same log, and repeats each change of state when it stores it.
+        for line in log.lines().filter(|line| !line.contains(STORED_BY_MANAGER)) {
             let time = field(line, "time=").and_then(|time| time.parse::<Timestamp>().ok());
             let Some(at) = time
                 .filter(|time| *time >= start)
@@ -100,7 +103,9 @@ mod tests {
             (18, "new", "READY->STARTING"),
             (20, "new", "STARTING->RUNNING"),
         ]);
-        let (logs, start) = ([crashed, replaced], "2026-01-01T00:00:10Z".parse().unwrap());
+        let stored =
+            log(&[(21, "new", "ASSIGNED->RUNNING")]).replace("state changed", STORED_BY_MANAGER);
+        let (logs, start) = ([crashed, replaced, stored], "2026-01-01T00:00:10Z".parse().unwrap());
         let expected = Wait { seconds: 10.0, control_ms: 4000.0, longest_step_ms: 3000.0 };
         assert_eq!(wait(&logs, start, Some("->FAILED")), Some(expected));
         assert_eq!(wait(&logs[..1], start, None), None);

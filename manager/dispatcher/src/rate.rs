@@ -2,7 +2,7 @@
 //!
 //! A single change is sent at once. In a burst that would send each node a message for its first task and others for the
 //! rest. So the more nodes have changes, the longer those of each are gathered, and the messages are spread over time.
-//! Only while few nodes have changes does each get its first ones after a pause at once.
+//! Only the first messages after a pause of all nodes are sent at once.
 
 use std::{
     sync::{
@@ -25,7 +25,7 @@ const BURST_MESSAGES: u32 = 200;
 /// of one decision of the scheduler together.
 const MESSAGE_INTERVAL_MIN: Duration = Duration::from_millis(5);
 
-/// Time without a message to a node after which its next changes begin a burst.
+/// Time without a message after which the next changes begin a burst.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// The rate over all sessions. All times are of the same clock.
@@ -45,7 +45,9 @@ impl MessageRate {
     /// because there may be more by that time.
     pub fn gather_until(&self, first_change: Duration, last_message: Duration) -> Duration {
         let others = self.waiting.count().saturating_sub(1);
-        if others < BURST_MESSAGES as usize && first_change >= last_message + PAUSE_MIN {
+        let begins_burst = others < BURST_MESSAGES as usize
+            && self.slots.lock().sent_since_pause(first_change) < BURST_MESSAGES;
+        if begins_burst && first_change >= last_message + PAUSE_MIN {
             return first_change;
         }
         let gathered = first_change + time_for(others, MESSAGES_PER_SECOND);
@@ -84,10 +86,17 @@ impl WaitingQueues {
 struct Slots {
     /// When the messages so far would all be sent, without [`BURST_MESSAGES`].
     end: Duration,
+    /// Messages since the last pause.
+    sent: u32,
 }
 
 impl Slots {
+    fn sent_since_pause(&self, now: Duration) -> u32 {
+        if now >= self.end + PAUSE_MIN { 0 } else { self.sent }
+    }
+
     fn next(&mut self, now: Duration) -> Duration {
+        self.sent = self.sent_since_pause(now).saturating_add(1);
         let slot = self.end.saturating_sub(time_for(BURST_MESSAGES as usize, MESSAGES_PER_SECOND));
         self.end = self.end.max(now) + time_for(1, MESSAGES_PER_SECOND);
         slot.max(now)
@@ -100,6 +109,18 @@ mod tests {
 
     const fn ms(ms: u64) -> Duration {
         Duration::from_millis(ms)
+    }
+
+    #[test]
+    fn only_the_first_messages_of_a_burst_are_sent_at_once() {
+        let rate = MessageRate::default();
+        (0..101).for_each(|_| rate.waiting().add());
+        for _ in 0..BURST_MESSAGES {
+            assert_eq!(rate.gather_until(ms(5_000), ms(0)), ms(5_000));
+            rate.next_slot(ms(5_000));
+        }
+        assert_eq!(rate.gather_until(ms(5_000), ms(0)), ms(5_025));
+        assert_eq!(rate.gather_until(ms(7_000), ms(0)), ms(7_000));
     }
 
     #[test]

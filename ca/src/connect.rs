@@ -32,9 +32,6 @@ const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
 /// thousands of workers over one connection, and a few that are not read must not block the others.
 const CONNECTION_WINDOW_BYTES: u32 = 64 * 1024 * 1024;
 
-/// The largest HTTP/2 frame. Each frame costs a system call, and a message with 64 KiB of a container's data should fit into one.
-pub const FRAME_BYTES_MAX: u32 = 80 * 1024;
-
 /// Maximum cancelled calls that may still be answered. A follower forwards the calls of thousands of workers over one
 /// connection, and all time out if the leader does not answer for a while. With a lower limit, their late answers would
 /// close the connection, and with it all other calls.
@@ -171,7 +168,6 @@ fn endpoint(addr: &str) -> Result<Endpoint, ConnectError> {
     Ok(endpoint
         .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true)
-        .max_frame_size(FRAME_BYTES_MAX)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_max_concurrent_reset_streams(CANCELLED_CALLS_MAX)

@@ -51,7 +51,6 @@ async fn dial(socket: &Path, limit: Duration) -> io::Result<UnixStream> {
 pub fn endpoint() -> Endpoint {
     // The name stands in `:authority` only; no peer looks at it.
     Endpoint::from_static("http://skep")
-        .max_frame_size(skep_ca::connect::FRAME_BYTES_MAX)
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
 }

@@ -103,7 +103,6 @@ where
         .max_concurrent_streams(quota.streams)
         .initial_stream_window_size(quota.stream_window_bytes)
         .initial_connection_window_size(quota.connection_window_bytes)
-        .max_frame_size(quota.stream_window_bytes.min(skep_ca::connect::FRAME_BYTES_MAX))
         .max_send_buf_size(SEND_BUFFER_BYTES)
         .max_header_list_size(HEADER_LIST_BYTES_MAX)
         .header_table_size(quota.header_table_bytes)

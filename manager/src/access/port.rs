@@ -186,7 +186,6 @@ async fn serve_grpc(
     let connection = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .max_concurrent_streams(STREAMS_MAX)
-        .max_frame_size(skep_ca::connect::FRAME_BYTES_MAX)
         .keep_alive_interval(KEEPALIVE_INTERVAL)
         .serve_connection(TokioIo::new(stream), service);
     Ok(skep_listener::until_shutdown(

@@ -11,6 +11,7 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use skep_host::FileLock;
 
 use super::{
     baseline::Baseline,
@@ -87,7 +88,7 @@ pub struct RecordFile {
 
 /// Held by the one run that may change the swarm; gone with it, however it ends.
 pub struct RunLock {
-    _file: File,
+    _lock: FileLock,
 }
 
 impl RecordFile {
@@ -174,8 +175,8 @@ impl RecordFile {
             drop(self.locked_folder()?);
             let path = self.path.with_extension("lock");
             let file = File::options().create(true).append(true).mode(0o600).open(path)?;
-            match file.try_lock() {
-                Ok(()) => Ok(Some(RunLock { _file: file })),
+            match FileLock::try_new(file) {
+                Ok(lock) => Ok(Some(RunLock { _lock: lock })),
                 Err(fs::TryLockError::WouldBlock) => Ok(None),
                 Err(fs::TryLockError::Error(error)) => Err(error),
             }

@@ -20,10 +20,10 @@ use std::{
     io::{self, Write as _},
     os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
 use skep_ca::{UnlockKey, files::CertificateFolder};
+use skep_host::FileLock;
 
 use super::NodeError;
 
@@ -47,7 +47,7 @@ pub struct NodeFiles {
 
 /// Locks the folder against other daemons until it is dropped.
 pub struct FolderLock {
-    _file: Arc<File>,
+    _lock: FileLock,
 }
 
 fn failed(path: &Path, reason: impl Into<String>) -> NodeError {
@@ -159,8 +159,8 @@ impl NodeFiles {
             .mode(0o600)
             .open(&path)
             .map_err(|error| failed(&path, format!("cannot be opened: {error}")))?;
-        match file.try_lock() {
-            Ok(()) => {}
+        let lock = match FileLock::try_new(file) {
+            Ok(lock) => lock,
             Err(TryLockError::WouldBlock) => {
                 return Err(failed(
                     &self.state,
@@ -170,9 +170,9 @@ impl NodeFiles {
             Err(TryLockError::Error(error)) => {
                 return Err(failed(&path, format!("cannot be locked: {error}")));
             }
-        }
+        };
         self.check_format()?;
-        Ok(FolderLock { _file: Arc::new(file) })
+        Ok(FolderLock { _lock: lock })
     }
 
     /// Nothing may be written beside the state of an engine: its key file looks like one of ours.

@@ -19,7 +19,7 @@ use skep_proto::{
     skep::{GetStatusRequest, GetStatusResponse, daemon_client::DaemonClient},
     swarmkit::{control_client::ControlClient, node_spec},
 };
-use skep_testkit::writers::create_config;
+use skep_testkit::{skepd_process::SETTLE_LIMIT, wait::until, writers::create_config};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -90,6 +90,10 @@ impl Member {
         let Some(mut running) = self.running.take() else { return };
         running.shutdown.cancel();
         while running.tasks.join_next().await.is_some() {}
+        // A process that another test is starting has a copy of the listener until its `exec`.
+        until("the port to be free", SETTLE_LIMIT, async || TcpListener::bind(self.addr).map(drop))
+            .await
+            .unwrap();
     }
 
     /// Initializes a cluster with this certificate lifetime.

@@ -5,6 +5,8 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use skep_host::FileLock;
+
 use super::disk::{Disk, DiskFile};
 
 /// The lock file; always empty.
@@ -16,8 +18,7 @@ pub struct RealDisk {
     path: PathBuf,
     /// Open for syncing names.
     dir: File,
-    /// Holds an advisory lock against other processes. The system releases it when the process ends in any way.
-    _lock: File,
+    _lock: FileLock,
 }
 
 impl RealDisk {
@@ -41,8 +42,8 @@ impl RealDisk {
             .map_err(|error| {
                 io::Error::new(error.kind(), format!("{}: {error}", lock_path.display()))
             })?;
-        match lock.try_lock() {
-            Ok(()) => Ok(Self { path, dir, _lock: lock }),
+        match FileLock::try_new(lock) {
+            Ok(lock) => Ok(Self { path, dir, _lock: lock }),
             Err(TryLockError::WouldBlock) => Err(io::Error::new(
                 io::ErrorKind::ResourceBusy,
                 format!("{} is in use by another process; stop it first", path.display()),

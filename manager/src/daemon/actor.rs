@@ -2,275 +2,33 @@
 
 use std::{future::pending, sync::Arc, time::Duration};
 
-use futures::future::BoxFuture;
-use tokio::sync::{mpsc, oneshot, watch};
+use skep_ca::{Clock, UnlockKey};
+use skep_proto::swarmkit::node_spec;
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
-use skep_ca::{Clock, UnlockKey};
-use skep_proto::swarmkit::node_spec;
-
-use super::State;
+use super::{
+    DaemonError, State,
+    request::{InitOptions, JoinOptions, Request, RestoreRequest},
+};
 use crate::{
-    backup::schedule::ScheduleStatus,
     config::{Address, Config},
-    local_engine::{EngineJoinOptions, LocalEngine},
     node::{
-        FolderLock, JoinPlan, NewClusterOptions, Node, NodeError, NodeExit, NodeFiles, NodeTask,
-        RestorePlan, StartMode, is_specific,
+        FolderLock, JoinPlan, Node, NodeError, NodeExit, NodeFiles, NodeTask, StartMode,
+        is_specific,
     },
 };
 
-/// Maximum number of queued requests; they are processed one at a time.
-const REQUESTS_MAX: usize = 16;
 /// How long a node may take to stop, hand-over of leadership included.
 const STOP_TIME_MAX: Duration = Duration::from_secs(15);
-
-/// Why a request failed.
-#[derive(Debug, thiserror::Error)]
-pub enum DaemonError {
-    /// The daemon is part of a cluster.
-    #[error(
-        "this node is already part of a swarm. Use \"skep swarm leave\" to leave this swarm and join another one."
-    )]
-    AlreadyInSwarm,
-    /// The engine is part of a cluster, and the daemon was to create another one.
-    #[error(
-        "the Docker Engine of this machine is already part of a swarm. Use \"skep takeover run\" on a manager, or \"skep swarm join\" on a worker. For a separate swarm, start skepd with --engine none."
-    )]
-    EngineInSwarm,
-    /// The daemon is not part of a cluster.
-    #[error(
-        "this node is not part of a swarm. Use \"skep swarm init\" or \"skep swarm join\" to make it part of one."
-    )]
-    NotInSwarm,
-    /// The key on disk is sealed.
-    #[error(
-        "Swarm is encrypted and needs to be unlocked before it can be used. Use \"skep swarm unlock\" to unlock it."
-    )]
-    Locked,
-    /// Unlocking a swarm that is not locked.
-    #[error("swarm is not locked")]
-    NotLocked,
-    /// The unlock key does not open the key on disk.
-    #[error(
-        "swarm could not be unlocked: invalid key provided. `skep swarm unlock-key` on another manager prints the right one."
-    )]
-    InvalidUnlockKey,
-    /// Leaving would remove a manager from the raft group.
-    #[error(
-        "You are attempting to leave the swarm on a node that is participating as a manager. {detail}"
-    )]
-    LeaveManager {
-        /// The effect on the swarm, and what to do.
-        detail: String,
-    },
-    /// The request is invalid.
-    #[error("{0}")]
-    InvalidArgument(String),
-    /// The node could not be brought up.
-    #[error(transparent)]
-    Node(#[from] NodeError),
-    /// The daemon stops or has too much to do.
-    #[error("the daemon is stopping or busy with other requests: try again")]
-    Unavailable,
-}
-
-/// How to found a cluster.
-#[derive(Clone, Debug, Default)]
-pub struct InitOptions {
-    /// Overrides the configured advertise address.
-    pub advertise: Option<Address>,
-    /// Drop all other managers from the cluster.
-    pub force_new_cluster: bool,
-    /// Overrides the configured availability.
-    pub availability: Option<node_spec::Availability>,
-    /// Address or interface of the paired engine for overlay traffic.
-    pub data_path_addr: String,
-    /// Settings of the new cluster.
-    pub cluster: NewClusterOptions,
-}
-
-/// How to join a cluster.
-#[derive(Clone, Debug, Default)]
-pub struct JoinOptions {
-    /// `host:port` of managers, tried in order.
-    pub remotes: Vec<String>,
-    /// The join token.
-    pub token: String,
-    /// Address or interface of the paired engine for overlay traffic.
-    pub data_path_addr: String,
-    /// Overrides the configured advertise address.
-    pub advertise: Option<Address>,
-    /// Overrides the configured availability.
-    pub availability: Option<node_spec::Availability>,
-}
-
-/// How to restore a cluster from a backup.
-pub struct RestoreRequest {
-    /// Overrides the configured advertise address.
-    pub advertise: Option<Address>,
-    /// Overrides the configured availability.
-    pub availability: Option<node_spec::Availability>,
-    /// The backup.
-    pub plan: RestorePlan,
-}
-
-type Reply<T> = oneshot::Sender<Result<T, DaemonError>>;
-
-enum Request {
-    Init(Box<InitOptions>, Reply<Arc<Node>>),
-    Join(Box<JoinOptions>, Reply<Arc<Node>>),
-    Restore(Box<RestoreRequest>, Reply<Arc<Node>>),
-    Leave { force: bool, reply: Reply<()> },
-    Unlock(UnlockKey, Reply<()>),
-}
-
-/// A handle on a running daemon; clones share it.
-#[derive(Clone)]
-pub struct Daemon {
-    requests: mpsc::Sender<Request>,
-    state: watch::Receiver<State>,
-    config: Arc<Config>,
-    schedule: ScheduleStatus,
-}
-
-impl Daemon {
-    /// Locks the state folder and starts the actor, which first resumes the node in that folder. The returned future
-    /// must be polled. It ends when `shutdown` is triggered and the node has stopped.
-    pub fn start(
-        config: Config,
-        clock: Clock,
-        shutdown: CancellationToken,
-    ) -> Result<(Daemon, BoxFuture<'static, ()>), NodeError> {
-        match skep_api::fd_limit::raise() {
-            Ok(limit) => info!(?limit, "limit of open files"),
-            Err(error) => warn!(%error, "raising the limit of open files failed"),
-        }
-        let config = Arc::new(config);
-        let (requests, inbox) = mpsc::channel(REQUESTS_MAX);
-        let (state_tx, state) = watch::channel(State::Pending);
-        let files = NodeFiles::new(&config.state_dir);
-        let lock = files.claim()?;
-        let actor = Actor {
-            config: Arc::clone(&config),
-            files,
-            clock,
-            state: state_tx,
-            running: None,
-            _lock: lock,
-        };
-        let schedule = ScheduleStatus::default();
-        Ok((Daemon { requests, state, config, schedule }, Box::pin(actor.run(inbox, shutdown))))
-    }
-
-    /// The current state.
-    pub fn state(&self) -> State {
-        self.state.borrow().clone()
-    }
-
-    /// Watches the state.
-    pub fn watch_state(&self) -> watch::Receiver<State> {
-        self.state.clone()
-    }
-
-    /// The configuration.
-    pub fn config(&self) -> &Config {
-        &self.config
-    }
-
-    /// How backups at regular times go.
-    pub fn schedule_status(&self) -> &ScheduleStatus {
-        &self.schedule
-    }
-
-    /// The Docker Engine of this machine.
-    pub fn engine(&self) -> Option<&LocalEngine> {
-        self.config.engine.get()
-    }
-
-    /// Creates a cluster. Continues if the future is dropped.
-    pub async fn init(&self, mut options: InitOptions) -> Result<Arc<Node>, DaemonError> {
-        if let (Some(engine), State::Inactive { .. }) = (self.engine(), self.state())
-            && engine.rules_out_init().await
-        {
-            return Err(DaemonError::EngineInSwarm);
-        }
-        self.prepare_engine(&mut options.availability, &options.data_path_addr, "")?;
-        self.ask_with_engine(|reply| Request::Init(Box::new(options), reply)).await
-    }
-
-    /// Joins a cluster. Continues if the future is dropped.
-    pub async fn join(&self, mut options: JoinOptions) -> Result<Arc<Node>, DaemonError> {
-        self.prepare_engine(&mut options.availability, &options.data_path_addr, &options.token)?;
-        self.ask_with_engine(|reply| Request::Join(Box::new(options), reply)).await
-    }
-
-    /// Restores a cluster from a backup. Continues if the future is dropped.
-    pub async fn restore(&self, mut request: RestoreRequest) -> Result<Arc<Node>, DaemonError> {
-        self.prepare_engine(&mut request.availability, "", "")?;
-        self.ask(|reply| Request::Restore(Box::new(request), reply)).await
-    }
-
-    /// Leaves the cluster and deletes the node's state.
-    pub async fn leave(&self, force: bool) -> Result<(), DaemonError> {
-        // Only an engine that was seen in this swarm leaves with the daemon.
-        self.wait_for_engine().await;
-        self.ask_with_engine(|reply| Request::Leave { force, reply }).await
-    }
-
-    /// With an engine, the availability is that of the engine's node, which gets the tasks.
-    fn prepare_engine(
-        &self,
-        availability: &mut Option<node_spec::Availability>,
-        data_path_addr: &str,
-        token: &str,
-    ) -> Result<(), DaemonError> {
-        if let (Some(engine), State::Inactive { .. }) = (self.engine(), self.state()) {
-            let options = EngineJoinOptions {
-                availability: availability.take().unwrap_or_default(),
-                data_path_addr: data_path_addr.to_owned(),
-                token: token.trim().to_owned().into(),
-            };
-            options.check().map_err(DaemonError::InvalidArgument)?;
-            engine.set_options(options);
-        }
-        Ok(())
-    }
-
-    async fn ask_with_engine<T>(
-        &self,
-        request: impl FnOnce(Reply<T>) -> Request,
-    ) -> Result<T, DaemonError> {
-        let answer = self.ask(request).await?;
-        self.wait_for_engine().await;
-        Ok(answer)
-    }
-
-    async fn wait_for_engine(&self) {
-        if let Some(engine) = self.engine() {
-            engine.follow().await;
-        }
-    }
-
-    /// Opens a locked daemon.
-    pub async fn unlock(&self, key: UnlockKey) -> Result<(), DaemonError> {
-        self.ask(|reply| Request::Unlock(key, reply)).await
-    }
-
-    async fn ask<T>(&self, request: impl FnOnce(Reply<T>) -> Request) -> Result<T, DaemonError> {
-        let (reply, answer) = oneshot::channel();
-        self.requests.try_send(request(reply)).map_err(|_| DaemonError::Unavailable)?;
-        answer.await.map_err(|_| DaemonError::Unavailable)?
-    }
-}
 
 struct Running {
     node: Arc<Node>,
     task: NodeTask,
 }
 
-struct Actor {
+pub(super) struct Actor {
     config: Arc<Config>,
     files: NodeFiles,
     clock: Clock,
@@ -281,7 +39,18 @@ struct Actor {
 }
 
 impl Actor {
-    async fn run(mut self, mut inbox: mpsc::Receiver<Request>, shutdown: CancellationToken) {
+    /// Locks the state folder.
+    pub fn new(
+        config: Arc<Config>,
+        clock: Clock,
+        state: watch::Sender<State>,
+    ) -> Result<Actor, NodeError> {
+        let files = NodeFiles::new(&config.state_dir);
+        let lock = files.claim()?;
+        Ok(Actor { config, files, clock, state, running: None, _lock: lock })
+    }
+
+    pub async fn run(mut self, mut inbox: mpsc::Receiver<Request>, shutdown: CancellationToken) {
         tokio::select! {
             () = self.resume() => {}
             () = shutdown.cancelled() => {}

@@ -5,10 +5,15 @@
 //! cluster.
 
 mod actor;
+mod error;
+mod handle;
+mod request;
 mod service;
 mod state;
 mod status;
 
-pub use actor::{Daemon, DaemonError, InitOptions, JoinOptions, RestoreRequest};
+pub use error::DaemonError;
+pub use handle::Daemon;
+pub use request::{InitOptions, JoinOptions, RestoreRequest};
 pub use service::{DaemonService, advertise, availability};
 pub use state::State;

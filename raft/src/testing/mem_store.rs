@@ -22,7 +22,8 @@ pub struct MemStore {
 struct Disk {
     recovered: Option<Recovered>,
     staged: Option<Snapshot>,
-    held: Option<mpsc::Receiver<()>>,
+    held_stage: Option<mpsc::Receiver<()>>,
+    held_append: Option<mpsc::Receiver<()>>,
     fail: bool,
 }
 
@@ -35,7 +36,14 @@ impl MemStore {
     /// The next snapshot is not staged before what this gives is dropped.
     pub fn hold_stage(&self) -> mpsc::Sender<()> {
         let (release, released) = mpsc::channel();
-        self.disk.lock().held = Some(released);
+        self.disk.lock().held_stage = Some(released);
+        release
+    }
+
+    /// The next append blocks until what this gives is dropped.
+    pub fn hold_append(&self) -> mpsc::Sender<()> {
+        let (release, released) = mpsc::channel();
+        self.disk.lock().held_append = Some(released);
         release
     }
 
@@ -65,17 +73,21 @@ impl MemStore {
     }
 }
 
+fn wait_for_release(held: Option<mpsc::Receiver<()>>) {
+    if let Some(released) = held {
+        // The sender is dropped and sends nothing.
+        let _ = released.recv();
+    }
+}
+
 impl SnapshotStage for MemStore {
     fn stage(
         &self,
         meta: SnapshotMeta,
         contents: SnapshotContents,
     ) -> Result<StagedSnapshot, StageError> {
-        let held = self.disk.lock().held.take();
-        if let Some(released) = held {
-            // The sender is dropped and sends nothing.
-            let _ = released.recv();
-        }
+        let held = self.disk.lock().held_stage.take();
+        wait_for_release(held);
         let data = contents.into_bytes()?;
         self.with(|_| ())?;
         let file_bytes = data.len() as u64;
@@ -104,6 +116,8 @@ impl LogStore for MemStore {
     }
 
     fn append(&mut self, batch: &Batch) -> Result<(), StorageError> {
+        let held = self.disk.lock().held_append.take();
+        wait_for_release(held);
         self.with(|disk| {
             if let Some(snapshot) = &batch.snapshot {
                 disk.snapshot = Some(snapshot.clone());

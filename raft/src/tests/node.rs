@@ -116,6 +116,41 @@ async fn a_queue_that_is_full_refuses_and_what_was_taken_is_a_prefix() {
     assert_eq!(node.recorder.entries().len(), taken);
 }
 
+/// A node in virtual time whose first proposal is not on the disk until the release, and whose second and third ones wait.
+async fn with_waiting_proposals() -> (Node, std::sync::mpsc::Sender<()>, u64) {
+    let node = found(&Channels::default()).await;
+    node.propose(1, "start").unwrap();
+    node.applied("start").await;
+    tokio::time::pause();
+    let (release, first) = (node.store.hold_append(), node.handle.status().last_index + 1);
+    for (ticket, text) in [(2, "first"), (3, "second"), (4, "third")] {
+        node.propose(ticket, text).unwrap();
+        tokio::time::sleep(Duration::from_micros(1)).await;
+        assert_eq!(node.handle.status().last_index, first, "{text}");
+    }
+    (node, release, first)
+}
+
+#[tokio::test]
+async fn proposals_wait_for_the_commit_of_the_previous_batch() {
+    let (node, release, _) = with_waiting_proposals().await;
+    drop(release);
+    // The clock stands still while this task is ready to run.
+    let started = std::time::Instant::now();
+    while node.recorder.entries() != ["start", "first", "second", "third"] {
+        assert!(started.elapsed() < LIMIT, "{:?}", node.recorder.entries());
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test]
+async fn proposals_wait_only_a_short_time_for_a_slow_commit() {
+    let (node, _release, first) = with_waiting_proposals().await;
+    tokio::time::sleep(Duration::from_millis(5)).await;
+    assert_eq!(node.handle.status().last_index, first + 2);
+    assert_eq!(node.recorder.entries(), ["start"]);
+}
+
 #[tokio::test]
 async fn barriers_work_everywhere() {
     let nodes = group(&Channels::default()).await;

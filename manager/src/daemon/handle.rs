@@ -1,0 +1,155 @@
+//! The handle on a daemon: passes requests to the actor, and lets the paired engine follow them.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use skep_ca::{Clock, UnlockKey};
+use skep_proto::swarmkit::node_spec;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use super::{
+    DaemonError, State,
+    actor::Actor,
+    request::{InitOptions, JoinOptions, Reply, Request, RestoreRequest},
+};
+use crate::{
+    backup::schedule::ScheduleStatus,
+    config::Config,
+    local_engine::{EngineJoinOptions, LocalEngine},
+    node::{Node, NodeError},
+};
+
+/// Maximum number of queued requests; they are processed one at a time.
+const REQUESTS_MAX: usize = 16;
+
+/// A handle on a running daemon; clones share it.
+#[derive(Clone)]
+pub struct Daemon {
+    requests: mpsc::Sender<Request>,
+    state: watch::Receiver<State>,
+    config: Arc<Config>,
+    schedule: ScheduleStatus,
+}
+
+impl Daemon {
+    /// Locks the state folder and starts the actor, which first resumes the node in that folder. The returned future
+    /// must be polled. It ends when `shutdown` is triggered and the node has stopped.
+    pub fn start(
+        config: Config,
+        clock: Clock,
+        shutdown: CancellationToken,
+    ) -> Result<(Daemon, BoxFuture<'static, ()>), NodeError> {
+        match skep_api::fd_limit::raise() {
+            Ok(limit) => info!(?limit, "limit of open files"),
+            Err(error) => warn!(%error, "raising the limit of open files failed"),
+        }
+        let config = Arc::new(config);
+        let (requests, inbox) = mpsc::channel(REQUESTS_MAX);
+        let (state_tx, state) = watch::channel(State::Pending);
+        let actor = Actor::new(Arc::clone(&config), clock, state_tx)?;
+        let schedule = ScheduleStatus::default();
+        Ok((Daemon { requests, state, config, schedule }, Box::pin(actor.run(inbox, shutdown))))
+    }
+
+    /// The current state.
+    pub fn state(&self) -> State {
+        self.state.borrow().clone()
+    }
+
+    /// Watches the state.
+    pub fn watch_state(&self) -> watch::Receiver<State> {
+        self.state.clone()
+    }
+
+    /// The configuration.
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// How backups at regular times go.
+    pub fn schedule_status(&self) -> &ScheduleStatus {
+        &self.schedule
+    }
+
+    /// The Docker Engine of this machine.
+    pub fn engine(&self) -> Option<&LocalEngine> {
+        self.config.engine.get()
+    }
+
+    /// Creates a cluster. Continues if the future is dropped.
+    pub async fn init(&self, mut options: InitOptions) -> Result<Arc<Node>, DaemonError> {
+        if let (Some(engine), State::Inactive { .. }) = (self.engine(), self.state())
+            && engine.rules_out_init().await
+        {
+            return Err(DaemonError::EngineInSwarm);
+        }
+        self.prepare_engine(&mut options.availability, &options.data_path_addr, "")?;
+        self.ask_with_engine(|reply| Request::Init(Box::new(options), reply)).await
+    }
+
+    /// Joins a cluster. Continues if the future is dropped.
+    pub async fn join(&self, mut options: JoinOptions) -> Result<Arc<Node>, DaemonError> {
+        self.prepare_engine(&mut options.availability, &options.data_path_addr, &options.token)?;
+        self.ask_with_engine(|reply| Request::Join(Box::new(options), reply)).await
+    }
+
+    /// Restores a cluster from a backup. Continues if the future is dropped.
+    pub async fn restore(&self, mut request: RestoreRequest) -> Result<Arc<Node>, DaemonError> {
+        self.prepare_engine(&mut request.availability, "", "")?;
+        self.ask(|reply| Request::Restore(Box::new(request), reply)).await
+    }
+
+    /// Leaves the cluster and deletes the node's state.
+    pub async fn leave(&self, force: bool) -> Result<(), DaemonError> {
+        // Only an engine that was seen in this swarm leaves with the daemon.
+        self.wait_for_engine().await;
+        self.ask_with_engine(|reply| Request::Leave { force, reply }).await
+    }
+
+    /// With an engine, the availability is that of the engine's node, which gets the tasks.
+    fn prepare_engine(
+        &self,
+        availability: &mut Option<node_spec::Availability>,
+        data_path_addr: &str,
+        token: &str,
+    ) -> Result<(), DaemonError> {
+        if let (Some(engine), State::Inactive { .. }) = (self.engine(), self.state()) {
+            let options = EngineJoinOptions {
+                availability: availability.take().unwrap_or_default(),
+                data_path_addr: data_path_addr.to_owned(),
+                token: token.trim().to_owned().into(),
+            };
+            options.check().map_err(DaemonError::InvalidArgument)?;
+            engine.set_options(options);
+        }
+        Ok(())
+    }
+
+    async fn ask_with_engine<T>(
+        &self,
+        request: impl FnOnce(Reply<T>) -> Request,
+    ) -> Result<T, DaemonError> {
+        let answer = self.ask(request).await?;
+        self.wait_for_engine().await;
+        Ok(answer)
+    }
+
+    async fn wait_for_engine(&self) {
+        if let Some(engine) = self.engine() {
+            engine.follow().await;
+        }
+    }
+
+    /// Opens a locked daemon.
+    pub async fn unlock(&self, key: UnlockKey) -> Result<(), DaemonError> {
+        self.ask(|reply| Request::Unlock(key, reply)).await
+    }
+
+    async fn ask<T>(&self, request: impl FnOnce(Reply<T>) -> Request) -> Result<T, DaemonError> {
+        let (reply, answer) = oneshot::channel();
+        self.requests.try_send(request(reply)).map_err(|_| DaemonError::Unavailable)?;
+        answer.await.map_err(|_| DaemonError::Unavailable)?
+    }
+}

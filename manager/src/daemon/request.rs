@@ -1,0 +1,63 @@
+//! The requests that change the daemon's state.
+
+use std::sync::Arc;
+
+use skep_ca::UnlockKey;
+use skep_proto::swarmkit::node_spec;
+use tokio::sync::oneshot;
+
+use super::DaemonError;
+use crate::{
+    config::Address,
+    node::{NewClusterOptions, Node, RestorePlan},
+};
+
+/// How to found a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct InitOptions {
+    /// Overrides the configured advertise address.
+    pub advertise: Option<Address>,
+    /// Drop all other managers from the cluster.
+    pub force_new_cluster: bool,
+    /// Overrides the configured availability.
+    pub availability: Option<node_spec::Availability>,
+    /// Address or interface of the paired engine for overlay traffic.
+    pub data_path_addr: String,
+    /// Settings of the new cluster.
+    pub cluster: NewClusterOptions,
+}
+
+/// How to join a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct JoinOptions {
+    /// `host:port` of managers, tried in order.
+    pub remotes: Vec<String>,
+    /// The join token.
+    pub token: String,
+    /// Address or interface of the paired engine for overlay traffic.
+    pub data_path_addr: String,
+    /// Overrides the configured advertise address.
+    pub advertise: Option<Address>,
+    /// Overrides the configured availability.
+    pub availability: Option<node_spec::Availability>,
+}
+
+/// How to restore a cluster from a backup.
+pub struct RestoreRequest {
+    /// Overrides the configured advertise address.
+    pub advertise: Option<Address>,
+    /// Overrides the configured availability.
+    pub availability: Option<node_spec::Availability>,
+    /// The backup.
+    pub plan: RestorePlan,
+}
+
+pub(super) type Reply<T> = oneshot::Sender<Result<T, DaemonError>>;
+
+pub(super) enum Request {
+    Init(Box<InitOptions>, Reply<Arc<Node>>),
+    Join(Box<JoinOptions>, Reply<Arc<Node>>),
+    Restore(Box<RestoreRequest>, Reply<Arc<Node>>),
+    Leave { force: bool, reply: Reply<()> },
+    Unlock(UnlockKey, Reply<()>),
+}

@@ -127,14 +127,14 @@ impl Output {
     pub fn list_texts<'r>(
         &mut self,
         columns: &[Column],
-        rows: impl Iterator<Item = &'r [String]> + Clone,
+        rows: impl Iterator<Item: IntoIterator<Item = &'r str>> + Clone,
         options: &ListOptions,
     ) -> Result<(), Failure> {
         if options.format == Format::Table && !options.quiet {
             return self.grid(&headings(columns), rows);
         }
         let fields = || columns.iter().map(|column| column.field);
-        let values = rows.map(|row| Value::from_iter(fields().zip(row.iter().map(String::as_str))));
+        let values = rows.map(|row| Value::from_iter(fields().zip(row)));
         self.list_values(columns, values, options)
     }
 
@@ -183,7 +183,7 @@ impl Output {
     ) -> Result<(), Failure> {
         let cells = |row: &Value| columns.iter().map(|c| fields::plain(&row[c.field])).collect();
         let cells: Vec<Vec<String>> = rows.into_iter().map(|row| cells(row.borrow())).collect();
-        self.grid(&headings(columns), cells.iter().map(Vec::as_slice))
+        self.grid(&headings(columns), cells.iter().map(|row| texts(row)))
     }
 
     fn fields(
@@ -204,7 +204,7 @@ impl Output {
         };
         let cells: Vec<_> =
             rows.into_iter().map(|row| cells(row.borrow())).collect::<Result<_, _>>()?;
-        self.grid(&Vec::from_iter(names.iter().map(heading)), cells.iter().map(Vec::as_slice))
+        self.grid(&Vec::from_iter(names.iter().map(heading)), cells.iter().map(|row| texts(row)))
     }
 
     fn filled_in(
@@ -219,19 +219,19 @@ impl Output {
     fn grid<'r>(
         &mut self,
         headings: &[String],
-        rows: impl Iterator<Item = &'r [String]> + Clone,
+        rows: impl Iterator<Item: IntoIterator<Item = &'r str>> + Clone,
     ) -> Result<(), Failure> {
-        let mut widths: Vec<usize> =
-            headings.iter().map(|heading| width(&visible(heading))).collect();
+        let mut widths: Vec<usize> = headings.iter().map(|heading| visible(heading).1).collect();
         for row in rows.clone() {
             for (widest, cell) in widths.iter_mut().zip(row) {
-                *widest = width(&visible(cell)).max(*widest);
+                *widest = visible(cell).1.max(*widest);
             }
         }
+        let spaces = " ".repeat(widths.iter().max().unwrap_or(&0) + COLUMN_GAP);
         let mut text = String::new();
-        append_row(&mut text, headings, &widths);
+        append_row(&mut text, texts(headings), &widths, &spaces);
         for row in rows {
-            append_row(&mut text, row, &widths);
+            append_row(&mut text, row, &widths, &spaces);
             if text.len() >= WRITE_BYTES {
                 self.raw(text.as_bytes())?;
                 text.clear();
@@ -245,21 +245,26 @@ fn headings(columns: &[Column]) -> Vec<String> {
     columns.iter().map(|column| column.heading.to_owned()).collect()
 }
 
-fn append_row(text: &mut String, cells: &[String], widths: &[usize]) {
+fn texts(row: &[String]) -> impl Iterator<Item = &str> {
+    row.iter().map(String::as_str)
+}
+
+/// `spaces` has enough of them for any column.
+fn append_row<'r>(
+    text: &mut String,
+    cells: impl IntoIterator<Item = &'r str>,
+    widths: &[usize],
+    spaces: &str,
+) {
     let start = text.len();
-    for (cell, widest) in cells.iter().zip(widths) {
+    for (cell, widest) in cells.into_iter().zip(widths) {
         // Names come from other machines: nothing in them may drive the terminal.
-        let cell = visible(cell);
+        let (cell, width) = visible(cell);
         text.push_str(&cell);
-        text.extend(std::iter::repeat_n(' ', widest - width(&cell) + COLUMN_GAP));
+        text.push_str(&spaces[..widest - width + COLUMN_GAP]);
     }
     text.truncate(start + text[start..].trim_end().len());
     text.push('\n');
-}
-
-/// The columns of a terminal that visible text takes.
-fn width(text: &str) -> usize {
-    if text.is_ascii() { text.len() } else { text.width() }
 }
 
 /// As many characters of an id as tell it from others for a person.
@@ -270,9 +275,15 @@ pub fn short_id(id: &str) -> &str {
     id.get(..SHORT_ID_LEN).unwrap_or(id)
 }
 
-/// A cell's text without what could drive the terminal or break the row; spaces stay.
-fn visible(cell: &str) -> Cow<'_, str> {
-    if cell.chars().any(char::is_control) { one_line(cell).into() } else { cell.into() }
+/// A cell's text without what could drive the terminal or break the row, and its width on a terminal. Spaces stay.
+fn visible(cell: &str) -> (Cow<'_, str>, usize) {
+    if cell.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        return (cell.into(), cell.len());
+    }
+    let text: Cow<'_, str> =
+        if cell.chars().any(char::is_control) { one_line(cell).into() } else { cell.into() };
+    let width = text.width();
+    (text, width)
 }
 
 /// A number of bytes in its largest unit with a digit before the point.
@@ -318,17 +329,17 @@ mod tests {
 
     #[test]
     fn a_cell_cannot_drive_the_terminal() {
-        assert_eq!(visible("host\u{1b}[2J\nroot"), "host [2J root");
-        assert_eq!(visible("a  b"), "a  b");
+        assert_eq!(visible("host\u{1b}[2J\nroot").0, "host [2J root");
+        assert_eq!(visible("a  b").0, "a  b");
     }
 
     #[test]
     fn columns_are_aligned_by_their_width_on_a_terminal() {
         let columns = [column("Name", "NAME"), column("Error", "ERROR")];
-        let rows = [["日本語", "a\nb"], ["é", ""]].map(|row| row.map(String::from));
+        let rows = [["日本語", "a\nb"], ["é", ""]];
         let list = |format: &str| {
             let options = ListOptions { format: format.parse().unwrap(), quiet: false };
-            let rows = rows.iter().map(|row| &row[..]);
+            let rows = rows.into_iter();
             let (listed, captured) =
                 crate::console::capture(|| Output::stdout().list_texts(&columns, rows, &options));
             listed.map(|()| String::from_utf8(captured.out).unwrap()).unwrap()

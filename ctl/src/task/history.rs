@@ -1,12 +1,17 @@
 //! The order of listed tasks: what runs in a slot, and below it what ran there before.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::HashMap};
 
 use skep_proto::swarmkit::Task;
 
-/// Where a task stands: in the order of services, slots and nodes, the newest of each first.
+use super::names::Names;
+
+/// A row for each task, by the ID of its service.
+pub struct History<Row>(HashMap<String, Vec<(Position, Row)>>);
+
+/// Where a task stands in its service: in the order of slots and nodes, the newest of each first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub struct Position {
+struct Position {
     slot: Slot,
     created: Reverse<(i64, i32)>,
     /// What still ought to run stands above what was told to end at the same instant.
@@ -16,28 +21,44 @@ pub struct Position {
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Slot {
-    service_name: String,
-    service_id: String,
     number: u64,
     /// A task of a global service has no slot and is told from others by its node.
-    node_id: String,
+    node_id: Option<String>,
 }
 
-impl Position {
-    pub fn of(task: Task, service_name: String) -> Position {
+impl<Row> History<Row> {
+    pub fn new() -> Self {
+        History(HashMap::new())
+    }
+
+    pub fn add(&mut self, task: Task, row: Row) {
         let created = task.meta.and_then(|meta| meta.created_at).unwrap_or_default();
-        let node_id = if task.slot == 0 { task.node_id } else { String::new() };
-        Position {
-            slot: Slot { service_name, service_id: task.service_id, number: task.slot, node_id },
+        let position = Position {
+            slot: Slot { number: task.slot, node_id: (task.slot == 0).then_some(task.node_id) },
             created: Reverse((created.seconds, created.nanos)),
             desired_state: task.desired_state,
             id: task.id,
-        }
+        };
+        self.0.entry(task.service_id).or_default().push((position, row));
     }
 
-    /// Whether both tasks are of one slot.
-    pub fn shares_slot(&self, other: &Position) -> bool {
-        !self.slot.service_id.is_empty() && self.slot == other.slot
+    /// The rows in their order. `mark` gets each one that stands below a newer task of its slot.
+    pub fn sorted(self, names: &Names, mut mark: impl FnMut(&mut Row)) -> Vec<Row> {
+        let mut services = Vec::from_iter(self.0);
+        services.sort_by_cached_key(|(id, _)| (names.of(id).to_owned(), id.clone()));
+        let mut rows = Vec::new();
+        for (service_id, mut tasks) in services {
+            tasks.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+            let mut above = None;
+            for (Position { slot, .. }, mut row) in tasks {
+                if !service_id.is_empty() && above.as_ref() == Some(&slot) {
+                    mark(&mut row);
+                }
+                above = Some(slot);
+                rows.push(row);
+            }
+        }
+        rows
     }
 }
 
@@ -70,11 +91,11 @@ mod tests {
             task("g-n1-old", "every", 0, "n1", 5),
             task("g-n1", "every", 0, "n1", 6),
         ];
-        let mut tasks = tasks.map(|task| Position::of(task.clone(), task.service_id));
-        tasks.sort();
-        let is_below = |at: usize| at > 0 && tasks[at].shares_slot(&tasks[at - 1]);
-        let shown: Vec<_> =
-            (0..tasks.len()).map(|at| (tasks[at].id.as_str(), is_below(at))).collect();
+        let mut history = History::new();
+        for task in &tasks {
+            history.add(task.clone(), (task.id.as_str(), false));
+        }
+        let shown = history.sorted(&Names::default(), |(_, is_below)| *is_below = true);
         let expected = [
             ("g-n1", false),
             ("g-n1-old", true),

@@ -8,9 +8,10 @@ use skep_proto::{
 
 use super::{
     filter::TaskFilter,
-    history::Position,
+    history::History,
     names::{Names, name},
     query::brief_pages,
+    row::Row,
 };
 use crate::{
     errors::Failure,
@@ -30,6 +31,8 @@ const COLUMNS: &[Column] = &[
     column("Error", "ERROR"),
     column("Ports", "PORTS"),
 ];
+
+const NAME_COLUMN: usize = 1;
 
 /// The most characters of an error that a table shows; --no-trunc shows all.
 const ERROR_CHARS_MAX: usize = 60;
@@ -60,25 +63,22 @@ pub async fn print(asked: Filters, listing: Listing, mut session: Session) -> Re
     let cut = for_people && !listing.no_trunc;
     let mut pages = brief_pages(connection, filter.asked.clone()).await?;
     let names = if listing.no_resolve { Names::default() } else { Names::all(connection).await? };
-    let mut rows = Vec::new();
+    let mut history = History::new();
     while let Some(page) = pages.try_next().await? {
-        rows.extend(page.into_iter().filter(|task| filter.admits(task, &names)).map(|task| {
-            let (cells, service) =
-                (cells(&task, &names, for_people, cut), names.of(&task.service_id).to_owned());
-            (Position::of(task, service), cells)
-        }));
-    }
-    rows.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-    for at in (1..rows.len()).filter(|_| for_people) {
-        if rows[at].0.shares_slot(&rows[at - 1].0) {
-            let [_, name, ..] = &mut rows[at].1;
-            name.insert_str(0, " \\_ ");
+        for task in page.into_iter().filter(|task| filter.admits(task, &names)) {
+            let row = row(&task, &names, for_people, cut);
+            history.add(task, row);
         }
     }
-    output.list_texts(COLUMNS, rows.iter().map(|(_, cells)| &cells[..]), &listing.options)
+    let rows = history.sorted(&names, |row| {
+        if for_people {
+            row.prefix(NAME_COLUMN, " \\_ ");
+        }
+    });
+    output.list_texts(COLUMNS, rows.iter().map(Row::cells), &listing.options)
 }
 
-fn cells(task: &Task, names: &Names, for_people: bool, cut: bool) -> [String; COLUMNS.len()] {
+fn row(task: &Task, names: &Names, for_people: bool, cut: bool) -> Row<{ COLUMNS.len() }> {
     let image = match task.spec.as_ref().and_then(|s| s.runtime.as_ref()) {
         Some(Runtime::Container(container)) => container.image.as_str(),
         _ => "",
@@ -92,16 +92,16 @@ fn cells(task: &Task, names: &Names, for_people: bool, cut: bool) -> [String; CO
         state = format!("{state} (moved: {})", planned.reason);
     }
     let ports = status.port_status.as_ref().map(|s| s.ports.as_slice()).unwrap_or_default();
-    [
-        if cut { short_id(&task.id) } else { &task.id }.to_owned(),
-        name(task, names),
-        if cut { without_digest(image) } else { image }.to_owned(),
-        names.of(&task.node_id).to_owned(),
-        words::capitalized(words::task_state(task.desired_state())),
-        state,
-        if cut { cut_error(&status.err) } else { status.err },
-        ports::shown(ports),
-    ]
+    Row::new([
+        if cut { short_id(&task.id) } else { &task.id },
+        &name(task, names),
+        if cut { without_digest(image) } else { image },
+        names.of(&task.node_id),
+        &words::capitalized(words::task_state(task.desired_state())),
+        &state,
+        &if cut { cut_error(&status.err) } else { status.err },
+        &ports::shown(ports),
+    ])
 }
 
 /// An image without the digest behind its tag, which is as long as a line.

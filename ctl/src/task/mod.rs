@@ -5,6 +5,7 @@ mod history;
 mod list;
 mod names;
 pub mod query;
+mod row;
 
 use clap::Subcommand;
 use skep_proto::swarmkit::list_tasks_request::Filters;

@@ -27,7 +27,9 @@ pub fn meaning<T: Copy, const N: usize>(
 /// Capitalizes the first letter.
 pub fn capitalized(word: &str) -> String {
     let mut letters = word.chars();
-    letters.next().map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())
+    let mut text = String::with_capacity(word.len());
+    text.extend(letters.next().into_iter().flat_map(char::to_uppercase));
+    text + letters.as_str()
 }
 
 /// The name of a node's state.

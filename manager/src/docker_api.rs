@@ -271,7 +271,7 @@ fn replica(daemon: &Daemon) -> Option<Replica> {
     let State::Active(node) = daemon.state() else { return None };
     let manager = node.manager()?;
     let leader = if manager.has_leader() { Ok(()) } else { Err(Status::unavailable(NO_LEADER)) };
-    Some(Replica { control: manager.stale_control(), tasks: manager.tasks(), leader })
+    Some(Replica { control: manager.stale_control(), objects: manager.objects(), leader })
 }
 
 /// The TLS configuration, if the options have a certificate. Clients must have one too.

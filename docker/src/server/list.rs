@@ -1,13 +1,12 @@
 //! Answers with lists, which may have a hundred thousand objects.
 
-use std::{cell::Cell, sync::Arc};
+use std::{cell::Cell, fmt::Display, mem::take, sync::Arc};
 
 use axum::{
-    BoxError,
     body::Body,
     response::{IntoResponse as _, Response},
 };
-use futures::Stream;
+use futures::{StreamExt as _, stream};
 use http::{StatusCode, header::CONTENT_TYPE};
 use serde::{Serialize, Serializer};
 use skep_proto::expiring_body::ExpiringBody;
@@ -18,10 +17,13 @@ use tokio::{
 };
 
 use super::{error::ApiError, reply::Json};
-use crate::backend::ANSWER_TIME_MAX;
+use crate::backend::{ANSWER_TIME_MAX, Paged, Pages};
 
 /// The longest list that is serialized on an async thread. Thousands of objects would delay the heartbeats of workers.
 const SHORT_LIST_MAX: usize = 200;
+
+/// Like Go's JSON, a list ends with a newline.
+const END: &[u8] = b"]\n";
 
 /// Maximum number of concurrent lists of all tasks that are not made in pages. Each needs kilobytes per task.
 const PERMITS: usize = 2;
@@ -58,17 +60,72 @@ pub async fn answer<T: Send + 'static>(
     if is_short {
         return Ok(write());
     }
-    spawn_blocking(write).await.map_err(|error| {
-        ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot write the list: {error}"))
-    })
+    spawn_blocking(write).await.map_err(not_written)
 }
 
-/// Responds with JSON that is made as the client reads it.
-pub fn streamed(
-    pieces: impl Stream<Item = Result<Vec<u8>, BoxError>> + Send + 'static,
-) -> Response {
-    let body = Body::new(ExpiringBody::new(Body::from_stream(pieces), ()));
-    ([(CONTENT_TYPE, "application/json")], body).into_response()
+/// Writes objects as JSON.
+pub trait PageWriter<T>: Send + 'static {
+    /// Adds the objects of a page that the client is to see.
+    fn write(
+        &mut self,
+        page: Vec<T>,
+        array: &mut Array,
+    ) -> impl Future<Output = Result<(), ApiError>> + Send;
+}
+
+/// The text of a JSON array, which is taken in pieces.
+pub struct Array {
+    text: Vec<u8>,
+    separator: Option<u8>,
+}
+
+impl Array {
+    pub fn extend<T: Serialize>(
+        &mut self,
+        values: impl Iterator<Item = T>,
+    ) -> Result<(), ApiError> {
+        for value in values {
+            self.text.extend(self.separator.replace(b','));
+            serde_json::to_writer(&mut self.text, &value).map_err(not_written)?;
+        }
+        Ok(())
+    }
+}
+
+/// Responds with a list whose later pages are made as the client reads them. After an error it has no end, so no client takes it
+/// for complete.
+pub async fn paged<T: Paged>(
+    (first, rest): (Vec<T>, Option<Pages<T>>),
+    mut writer: impl PageWriter<T>,
+) -> Result<Response, ApiError> {
+    let mut array = Array { text: b"[".into(), separator: None };
+    writer.write(first, &mut array).await?;
+    let first = take(&mut array.text);
+    let body = match rest {
+        None => Body::from([&first, END].concat()),
+        Some(pages) => {
+            let rest = stream::try_unfold((pages, writer, array), next_piece);
+            let pieces =
+                stream::iter([Ok(first)]).chain(rest).chain(stream::iter([Ok(END.into())]));
+            Body::from_stream(pieces)
+        }
+    };
+    let body = Body::new(ExpiringBody::new(body, ()));
+    Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
+}
+
+type Unwritten<T, W> = (Pages<T>, W, Array);
+
+async fn next_piece<T: Paged, W: PageWriter<T>>(
+    (mut pages, mut writer, mut array): Unwritten<T, W>,
+) -> Result<Option<(Vec<u8>, Unwritten<T, W>)>, ApiError> {
+    let Some(page) = pages.next_page().await? else { return Ok(None) };
+    writer.write(page, &mut array).await?;
+    Ok(Some((take(&mut array.text), (pages, writer, array))))
+}
+
+fn not_written(error: impl Display) -> ApiError {
+    ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot write the list: {error}"))
 }
 
 /// A list as JSON. Each value is made when it is written, because thousands of them would take more memory than their

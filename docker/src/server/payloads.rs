@@ -19,23 +19,30 @@ use super::{
     body::RequestBody,
     error::ApiError,
     find::{Named, find},
-    list,
+    list::{self, Array, PageWriter},
     parameters::{Filters, Parameters},
     reply::Json,
     version::ApiVersion,
 };
-use crate::{backend::Swarm, json, shapes};
+use crate::{
+    backend::{Paged, Swarm},
+    json, shapes,
+};
 
 const FILTERS: [&str; 4] = ["id", "name", "names", "label"];
 
 /// The types and calls that the handlers need for a secret or a config.
-trait Payload: Named + Send + 'static {
+trait Payload: Named + Paged {
     type Spec: Send;
 
     fn shape(&self) -> impl Serialize;
     fn read_spec(body: &[u8]) -> Result<Self::Spec, ApiError>;
     fn has_templating(spec: &Self::Spec) -> bool;
-    async fn list(swarm: &mut Swarm, by: &Filters) -> Result<tonic::Response<Vec<Self>>, Status>;
+    fn list_request(by: &Filters) -> Self::Request;
+    async fn list(
+        swarm: &mut Swarm,
+        request: Self::Request,
+    ) -> Result<tonic::Response<Vec<Self>>, Status>;
     /// Returns the ID of the new object.
     async fn create(swarm: &mut Swarm, spec: Self::Spec) -> Result<String, Status>;
     async fn update(self, swarm: &mut Swarm, index: u64, spec: Self::Spec) -> Result<(), Status>;
@@ -44,7 +51,7 @@ trait Payload: Named + Send + 'static {
 
 macro_rules! payload {
     ($object:ident, $spec:ident,
-     $list:ident($list_request:ident, $filters:ident) -> $many:ident,
+     $list:ident($list_request:ident, $filters:ident),
      $create:ident($create_request:ident) -> $one:ident,
      $update:ident($update_request:ident { $id:ident, $version:ident }),
      $remove:ident($remove_request:ident)) => {
@@ -63,17 +70,21 @@ macro_rules! payload {
                 spec.templating.is_some()
             }
 
-            async fn list(
-                swarm: &mut Swarm,
-                by: &Filters,
-            ) -> Result<tonic::Response<Vec<Self>>, Status> {
+            fn list_request(by: &Filters) -> Self::Request {
                 let filters = Some(swarmkit::$filters::Filters {
                     names: by.values("names"),
                     name_prefixes: by.values("name"),
                     id_prefixes: by.values("id"),
                     labels: by.labels("label"),
                 });
-                Ok(swarm.$list(swarmkit::$list_request { filters }).await?.map(|found| found.$many))
+                swarmkit::$list_request { filters }
+            }
+
+            async fn list(
+                swarm: &mut Swarm,
+                request: Self::Request,
+            ) -> Result<tonic::Response<Vec<Self>>, Status> {
+                Ok(swarm.$list(request).await?.map(Self::objects))
             }
 
             async fn create(swarm: &mut Swarm, spec: Self::Spec) -> Result<String, Status> {
@@ -103,12 +114,12 @@ macro_rules! payload {
 }
 
 payload!(Secret, SecretSpec,
-    list_secrets(ListSecretsRequest, list_secrets_request) -> secrets,
+    list_secrets(ListSecretsRequest, list_secrets_request),
     create_secret(CreateSecretRequest) -> secret,
     update_secret(UpdateSecretRequest { secret_id, secret_version }),
     remove_secret(RemoveSecretRequest));
 payload!(Config, ConfigSpec,
-    list_configs(ListConfigsRequest, list_configs_request) -> configs,
+    list_configs(ListConfigsRequest, list_configs_request),
     create_config(CreateConfigRequest) -> config,
     update_config(UpdateConfigRequest { config_id, config_version }),
     remove_config(RemoveConfigRequest));
@@ -130,8 +141,20 @@ async fn list<T: Payload>(
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let mut swarm = context.swarm().await?;
-    let found = T::list(&mut swarm, &parameters.filters(&FILTERS)?).await?;
+    let request = T::list_request(&parameters.filters(&FILTERS)?);
+    if let Some(pages) = context.backend.pages::<T>(request.clone()).await {
+        return list::paged(pages?, Shapes).await;
+    }
+    let found = T::list(&mut swarm, request).await?;
     list::answer(found, |objects| list::json(objects.iter().map(T::shape))).await
+}
+
+struct Shapes;
+
+impl<T: Payload> PageWriter<T> for Shapes {
+    async fn write(&mut self, page: Vec<T>, array: &mut Array) -> Result<(), ApiError> {
+        array.extend(page.iter().map(T::shape))
+    }
 }
 
 async fn inspect<T: Payload>(

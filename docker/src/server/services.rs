@@ -22,8 +22,17 @@ use skep_proto::{
 use tonic::{Code, Status};
 
 use super::{
-    Context, body::RequestBody, error::ApiError, find::find, list, names, parameters::Parameters,
-    pull, reply::Json, swarm_networks, version::ApiVersion,
+    Context,
+    body::RequestBody,
+    error::ApiError,
+    find::find,
+    list::{self, Array, PageWriter},
+    names,
+    parameters::Parameters,
+    pull,
+    reply::Json,
+    swarm_networks,
+    version::ApiVersion,
 };
 use crate::{
     backend::Swarm,
@@ -48,7 +57,7 @@ async fn list(
     Extension(version): Extension<ApiVersion>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let mut swarm = context.swarm().await?;
+    let swarm = context.swarm().await?;
     let filters = parameters.filters(&FILTERS)?;
     let runtimes = filters.values("runtime");
     let asked = Filters {
@@ -59,34 +68,73 @@ async fn list(
         ..Default::default()
     };
     let request = ListServicesRequest { filters: Some(asked) };
-    // Release the permit for long lists, because the statuses may need one.
-    let mut found = swarm.list_services(request).await?.into_inner().services;
-    let modes = filters.values("mode");
-    if !modes.is_empty() {
-        let mode_of = |s: &swarmkit::Service| mode(s.spec.as_ref().and_then(|s| s.mode.as_ref()));
-        found.retain(|service| modes.iter().any(|asked| asked == mode_of(service)));
-    }
     // Older clients do not know the parameter.
-    let mut statuses = match version >= ApiVersion(41) && parameters.switch("status")? {
-        true => statuses(&mut swarm, &found).await?,
-        false => HashMap::new(),
-    };
-    list::answer(found.into(), move |services| {
-        list::json(services.iter().map(|service| {
-            let mut shape = Service::from(service);
-            shape.service_status = statuses.remove(&service.id);
-            shape.for_version(version.0);
-            shape
-        }))
+    let with_status = version >= ApiVersion(41) && parameters.switch("status")?;
+    let mut listing = Listing { swarm, version, modes: filters.values("mode"), with_status };
+    if let Some(pages) = context.backend.pages::<swarmkit::Service>(request.clone()).await {
+        return list::paged(pages?, listing).await;
+    }
+    // Release the permit for long lists, because the statuses may need one.
+    let mut found = listing.swarm.list_services(request).await?.into_inner().services;
+    let statuses = listing.prepare(&mut found).await?;
+    list::answer(found.into(), move |services| list::json(shapes(services, statuses, version)))
+        .await
+}
+
+/// What a client wants of a list, besides the filters that the manager applies.
+struct Listing {
+    swarm: Swarm,
+    version: ApiVersion,
+    modes: Vec<String>,
+    with_status: bool,
+}
+
+type Statuses = HashMap<String, ServiceStatus>;
+
+impl Listing {
+    /// Keeps the services of the modes. Returns their statuses, if those are wanted.
+    async fn prepare(
+        &mut self,
+        services: &mut Vec<swarmkit::Service>,
+    ) -> Result<Statuses, ApiError> {
+        if !self.modes.is_empty() {
+            let mode_of =
+                |s: &swarmkit::Service| mode(s.spec.as_ref().and_then(|s| s.mode.as_ref()));
+            services.retain(|service| self.modes.iter().any(|asked| asked == mode_of(service)));
+        }
+        match self.with_status {
+            true => statuses(&mut self.swarm, services).await,
+            false => Ok(Statuses::new()),
+        }
+    }
+}
+
+impl PageWriter<swarmkit::Service> for Listing {
+    async fn write(
+        &mut self,
+        mut page: Vec<swarmkit::Service>,
+        array: &mut Array,
+    ) -> Result<(), ApiError> {
+        let statuses = self.prepare(&mut page).await?;
+        array.extend(shapes(&page, statuses, self.version))
+    }
+}
+
+fn shapes(
+    services: &[swarmkit::Service],
+    mut statuses: Statuses,
+    version: ApiVersion,
+) -> impl Iterator<Item = Service<'_>> {
+    services.iter().map(move |service| {
+        let mut shape = Service::from(service);
+        shape.service_status = statuses.remove(&service.id);
+        shape.for_version(version.0);
+        shape
     })
-    .await
 }
 
 /// How many tasks of each service run, by the service's id.
-async fn statuses(
-    swarm: &mut Swarm,
-    services: &[swarmkit::Service],
-) -> Result<HashMap<String, ServiceStatus>, ApiError> {
+async fn statuses(swarm: &mut Swarm, services: &[swarmkit::Service]) -> Result<Statuses, ApiError> {
     let ids = services.iter().map(|service| service.id.clone()).collect();
     let request = ListServiceStatusesRequest { services: ids };
     let found = swarm.list_service_statuses(request).await?.into_inner().statuses;

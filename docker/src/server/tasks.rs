@@ -3,27 +3,23 @@
 use std::sync::Arc;
 
 use axum::{
-    BoxError, Extension, Router,
+    Extension, Router,
     extract::{Path, State},
     response::{IntoResponse as _, Response},
     routing::get,
 };
-use futures::{Stream, StreamExt as _, stream};
 use skep_proto::swarmkit::{self, ListTasksRequest, TaskState, list_tasks_request::Filters};
 
 use super::{
     Context,
     error::ApiError,
     find::{Named, find},
-    list,
+    list::{self, Array, PageWriter},
     parameters::Parameters,
     reply::Json,
     version::ApiVersion,
 };
-use crate::{
-    backend::{Swarm, TaskPages},
-    shapes::TaskShapes,
-};
+use crate::{backend::Swarm, shapes::TaskShapes};
 
 const FILTERS: [&str; 8] =
     ["id", "name", "label", "service", "node", "desired-state", "runtime", "_up-to-date"];
@@ -61,12 +57,8 @@ async fn list(
     let is_all = narrowing.iter().all(|values| values.is_empty());
     let request = ListTasksRequest { filters: Some(asked) };
     let mut shapes = TaskShapes::for_version(version.0);
-    if let Some(found) = context.backend.task_pages(request.clone()).await {
-        let (first, rest) = found?;
-        return Ok(match rest.is_empty() {
-            true => list::json(first.iter().map(|task| shapes.shape(task))),
-            false => list::streamed(json_pieces(first, rest, shapes)),
-        });
+    if let Some(pages) = context.backend.pages::<swarmkit::Task>(request.clone()).await {
+        return list::paged(pages?, shapes).await;
     }
     let permit = if is_all { Some(context.all_tasks.take().await?) } else { None };
     let found = swarm.list_tasks(request).await?.map(|found| found.tasks);
@@ -77,26 +69,14 @@ async fn list(
     .await
 }
 
-/// The text of a list, a page at a time. After an error it has no end, so no client takes it for complete.
-fn json_pieces(
-    first: Vec<swarmkit::Task>,
-    rest: TaskPages,
-    mut shapes: TaskShapes,
-) -> impl Stream<Item = Result<Vec<u8>, BoxError>> {
-    let rest = stream::try_unfold(rest, async |mut pages| match pages.is_empty() {
-        true => Ok(None),
-        false => pages.next_page().await.map(|page| Some((page, pages))),
-    });
-    let mut separator = None;
-    let pieces = stream::iter([Ok(first)]).chain(rest).map(move |page| {
-        let mut text = Vec::new();
-        for task in &page? {
-            text.extend(separator.replace(b','));
-            serde_json::to_writer(&mut text, &shapes.shape(task))?;
-        }
-        Ok(text)
-    });
-    stream::iter([Ok(b"[".into())]).chain(pieces).chain(stream::iter([Ok(b"]\n".into())]))
+impl PageWriter<swarmkit::Task> for TaskShapes {
+    async fn write(
+        &mut self,
+        page: Vec<swarmkit::Task>,
+        array: &mut Array,
+    ) -> Result<(), ApiError> {
+        array.extend(page.iter().map(|task| self.shape(task)))
+    }
 }
 
 /// The ID of the service that a filter names. Clients poll with full IDs. The leader finds those in its own store without a

@@ -15,13 +15,13 @@ mod filters;
 pub(crate) mod network;
 mod network_status;
 mod node;
+mod pages;
 pub(crate) mod payload;
 pub(crate) mod redact;
 mod resource;
 mod rpc;
 pub(crate) mod service;
 mod task;
-mod task_pages;
 #[cfg(test)]
 mod tests;
 mod usage;

@@ -161,6 +161,8 @@ macro_rules! rpcs {
         $Update:ident -> $Updated:ident, $Remove:ident -> $Removed:ident
     ) => {
         pub(super) mod $one {
+            use std::sync::Arc;
+
             use skep_proto::swarmkit::{self, $Kind};
             use skep_store::Tables;
             use tonic::{Response, Status};
@@ -186,13 +188,20 @@ macro_rules! rpcs {
                 control: &ControlService,
                 request: swarmkit::$List,
             ) -> Result<Response<swarmkit::$Listed>, Status> {
+                let found = find(control, request, |one| $Kind::clone(one).redacted()).await?;
+                Ok(found.map(|$many| swarmkit::$Listed { $many }))
+            }
+
+            /// What `take` makes of each object of the list.
+            pub async fn find<R: Send + 'static>(
+                control: &ControlService,
+                request: swarmkit::$List,
+                take: fn(&Arc<$Kind>) -> R,
+            ) -> Result<Response<Vec<R>>, Status> {
                 let visits = control.visits::<$Kind>(common_filter!(request.filters)?.by());
                 let find = move |tables: &Tables| {
                     let filter = common_filter!(request.filters)?;
-                    let found = filter.list::<$Kind>(tables, own_labels, |one| one.is_listed());
-                    Ok(swarmkit::$Listed {
-                        $many: found.into_iter().map($Kind::redacted).collect(),
-                    })
+                    Ok(filter.list_by(filter.by(), tables, own_labels, $Kind::is_listed, take))
                 };
                 control.query(visits, find).await
             }

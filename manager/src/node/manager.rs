@@ -256,8 +256,8 @@ impl Manager {
         self.leads().then(|| self.control.clone())
     }
 
-    /// Finds tasks in this manager's own store, once that has every acknowledged write. It does not authorize callers either.
-    pub fn tasks(&self) -> Arc<ControlService> {
+    /// Finds objects in this manager's own store, once that has every acknowledged write. It does not authorize callers either.
+    pub fn objects(&self) -> Arc<ControlService> {
         self.control.clone()
     }
 

@@ -2,9 +2,9 @@
 
 mod certain;
 mod direct;
+mod pages;
 mod replica;
 mod swarm;
-mod task_pages;
 
 use std::{error::Error, fmt, sync::Arc, time::Duration};
 
@@ -24,9 +24,9 @@ use tower::{Service, ServiceExt as _, util::BoxCloneSyncService};
 
 pub(crate) use certain::OUT_OF_SEQUENCE;
 pub use direct::DirectCall;
+pub use pages::{FindObjects, Found, PAGE_OBJECTS_MAX, Paged, Pages};
 pub use replica::{LEADER_TIMEOUT, Replica};
 pub use swarm::Swarm;
-pub use task_pages::{FindTasks, PAGE_TASKS, TaskPages};
 
 use crate::{entrance::Entrance, identity::Identity};
 

@@ -6,7 +6,7 @@ use skep_proto::swarmkit::{ListClustersRequest, control_server::Control};
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::{Backend, FindTasks, Swarm};
+use super::{Backend, FindObjects, Swarm};
 
 /// A leader with a quorum answers a small read within milliseconds.
 pub const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -15,8 +15,8 @@ pub const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Replica {
     /// Reads without asking the leader, so results may be stale. It is the same `Arc` as long as the manager runs.
     pub control: Arc<dyn Control>,
-    /// Finds tasks that are up to date.
-    pub tasks: Arc<dyn FindTasks>,
+    /// Finds objects that are up to date.
+    pub objects: Arc<dyn FindObjects>,
     /// An error if the manager knows no leader.
     pub leader: Result<(), Status>,
 }

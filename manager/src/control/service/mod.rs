@@ -57,19 +57,28 @@ pub(super) async fn list(
     control: &ControlService,
     request: ListServicesRequest,
 ) -> Result<Response<ListServicesResponse>, Status> {
+    let services = find(control, request, |service| as_written(Service::clone(service))).await?;
+    Ok(services.map(|services| ListServicesResponse { services }))
+}
+
+/// What `take` makes of each service of the list.
+pub(super) async fn find<R: Send + 'static>(
+    control: &ControlService,
+    request: ListServicesRequest,
+    take: fn(&Arc<Service>) -> R,
+) -> Result<Response<Vec<R>>, Status> {
     let visits = control.visits::<Service>(common_filter!(request.filters)?.by());
     let found = move |tables: &Tables| {
         let filter = common_filter!(request.filters)?;
         let runtimes = request.filters.as_ref().map_or(&[][..], |filters| &filters.runtimes);
         bounded(runtimes.len(), "runtimes")?;
-        let services = filter.list::<Service>(tables, own_labels, |service| {
+        let admits = |service: &Service| {
             let task = service.spec.as_ref().and_then(|spec| spec.task.as_deref());
             task::needs_runtime(task, runtimes)
-        });
-        Ok(services.into_iter().map(as_written).collect())
+        };
+        Ok(filter.list_by(filter.by(), tables, own_labels, admits, take))
     };
-    let services = control.query(visits, found).await?;
-    Ok(services.map(|services| ListServicesResponse { services }))
+    control.query(visits, found).await
 }
 
 /// Stores a new service.

@@ -243,7 +243,7 @@ async fn a_layer_can_refuse_reads_from_the_local_replica() {
         let leader = Err(Status::unavailable("no leader"));
         Some(skep_client::backend::Replica {
             control: manager.stale_control(),
-            tasks: manager.tasks(),
+            objects: manager.objects(),
             leader,
         })
     });

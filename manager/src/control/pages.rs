@@ -1,32 +1,64 @@
-//! Lists of tasks in pages. A list holds a pointer to each stored task, and copies one page at a time.
+//! Lists in pages. A list holds a pointer to each stored object, and copies one page at a time.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, convert::identity, sync::Arc};
 
 use futures::{StreamExt as _, stream, stream::BoxStream};
 use skep_api::gateway::UntilSent;
-use skep_client::backend::{FindTasks, LEADER_TIMEOUT, PAGE_TASKS};
+use skep_client::backend::{FindObjects, Found, LEADER_TIMEOUT, PAGE_OBJECTS_MAX};
 use skep_objects::labels::STACK;
 use skep_proto::{
     interned::Interned,
+    role_constraint::as_written,
     skep::{ListTaskPagesRequest, lists_server::Lists},
     swarmkit::{
-        Annotations, ContainerSpec, ListTasksRequest, ListTasksResponse, Meta, Task, TaskSpec,
-        TaskStatus, task_spec::Runtime,
+        Annotations, Config, ContainerSpec, ListConfigsRequest, ListSecretsRequest,
+        ListServicesRequest, ListTasksRequest, ListTasksResponse, Meta, Secret, Service, Task,
+        TaskSpec, TaskStatus, task_spec::Runtime,
     },
 };
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use super::{ControlService, task};
+use super::{
+    ControlService,
+    payload::{Payload, config, secret},
+    service, task,
+};
+
+impl ControlService {
+    /// The service for reads of this manager's store, once that has every acknowledged write.
+    async fn caught_up(&self) -> Result<ControlService, Status> {
+        match timeout(LEADER_TIMEOUT, self.shared.queries.read_barrier()).await {
+            Ok(Ok(())) => Ok(self.stale()),
+            _ => Err(Status::unavailable("no leader has confirmed this manager's state")),
+        }
+    }
+
+    async fn stored_tasks(&self, request: ListTasksRequest) -> Result<Vec<Arc<Task>>, Status> {
+        Ok(task::find(&self.caught_up().await?, request, Arc::clone).await?.into_inner())
+    }
+}
 
 #[tonic::async_trait]
-impl FindTasks for ControlService {
-    async fn find_tasks(&self, request: ListTasksRequest) -> Result<Vec<Arc<Task>>, Status> {
-        let Ok(Ok(())) = timeout(LEADER_TIMEOUT, self.shared.queries.read_barrier()).await else {
-            return Err(Status::unavailable("no leader has confirmed this manager's state"));
-        };
-        Ok(task::find(&self.stale(), request, Arc::clone).await?.into_inner())
+impl FindObjects for ControlService {
+    async fn find_tasks(&self, request: ListTasksRequest) -> Result<Found<Task>, Status> {
+        Ok(Found::new(self.stored_tasks(request).await?, identity))
+    }
+
+    async fn find_services(&self, request: ListServicesRequest) -> Result<Found<Service>, Status> {
+        let found = service::find(&self.caught_up().await?, request, Arc::clone).await?;
+        Ok(Found::new(found.into_inner(), as_written))
+    }
+
+    async fn find_secrets(&self, request: ListSecretsRequest) -> Result<Found<Secret>, Status> {
+        let found = secret::find(&self.caught_up().await?, request, Arc::clone).await?;
+        Ok(Found::new(found.into_inner(), Payload::redacted))
+    }
+
+    async fn find_configs(&self, request: ListConfigsRequest) -> Result<Found<Config>, Status> {
+        let found = config::find(&self.caught_up().await?, request, Arc::clone).await?;
+        Ok(Found::new(found.into_inner(), Payload::redacted))
     }
 }
 
@@ -39,9 +71,9 @@ impl Lists for ControlService {
         request: Request<ListTaskPagesRequest>,
     ) -> Result<Response<Self::ListTaskPagesStream>, Status> {
         let ListTaskPagesRequest { filters, brief } = request.into_inner();
-        let found = self.find_tasks(ListTasksRequest { filters }).await?;
+        let found = self.stored_tasks(ListTasksRequest { filters }).await?;
         let mut briefs = Briefs::default();
-        let pages = stream::iter(found).chunks(PAGE_TASKS).then(move |page| {
+        let pages = stream::iter(found).chunks(PAGE_OBJECTS_MAX).then(move |page| {
             let copy = |task: &Arc<Task>| if brief { briefs.of(task) } else { Task::clone(task) };
             let tasks = page.iter().map(copy).collect();
             async {

@@ -77,7 +77,7 @@ async fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let work = async {
         match arguments.command {
-            Command::All(all) => tokio::task::spawn_blocking(|| all.run()).await?,
+            Command::All(all) => all.run().await,
             Command::Waits(waits) => tokio::task::spawn_blocking(|| waits.run()).await?,
             Command::Lists(lists) => lists.run().await,
             Command::Writes(writes) => writes.run().await,

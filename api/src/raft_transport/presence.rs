@@ -1,7 +1,10 @@
 //! Finds out whether the process at a peer's address is gone. The system there answers for it, however busy it is: it
 //! accepts connections for a process that listens, and refuses them if nobody does.
 
-use std::{io::ErrorKind, time::Duration};
+use std::{
+    io::{self, ErrorKind},
+    time::Duration,
+};
 
 use skep_host::net::Stream;
 use tokio::{
@@ -23,35 +26,53 @@ const CLOSED_MAX: usize = 200;
 
 /// Whether the process at `addr` is gone: connections are refused, or nothing answers. Safe to drop.
 pub(super) async fn is_gone(addr: String) -> bool {
+    is_gone_by(|| Stream::connect(&addr)).await
+}
+
+async fn is_gone_by<F: Future<Output = io::Result<Stream>>>(
+    mut connect: impl FnMut() -> F,
+) -> bool {
     let (mut unanswered, mut closed) = (0, 0);
     while unanswered < ATTEMPTS {
-        match timeout(ANSWER_MAX, Stream::connect(&addr)).await {
-            Ok(Ok(mut stream)) => {
-                // Servers say nothing before their client does, so only the end of the connection is readable.
-                closed += 1;
-                if closed > CLOSED_MAX || timeout(OPEN_MIN, stream.read_u8()).await.is_err() {
-                    return false;
-                }
-                sleep(RETRY_DELAY).await;
-            }
+        let was_closed = match timeout(ANSWER_MAX, connect()).await {
+            // Servers say nothing before their client does, so only the end of the connection is readable.
+            Ok(Ok(mut stream)) => timeout(OPEN_MIN, stream.read_u8()).await.is_ok(),
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => return true,
+            // The connection was made, and closed before this task looked at it.
+            Ok(Err(error)) if error.kind() == ErrorKind::ConnectionReset => true,
             Ok(Err(error)) => {
-                tracing::debug!(addr, "no connection: {error}");
+                tracing::debug!("no connection to the leader: {error}");
                 unanswered += 1;
                 sleep(ANSWER_MAX).await;
+                continue;
             }
-            Err(_) => unanswered += 1,
+            Err(_) => {
+                unanswered += 1;
+                continue;
+            }
+        };
+        closed += 1;
+        if !was_closed || closed > CLOSED_MAX {
+            return false;
         }
+        sleep(RETRY_DELAY).await;
     }
     true
 }
 
-/// Whether the machine at `addr` can be reached: it accepts or refuses a connection. Safe to drop.
+/// Whether the machine at `addr` can be reached: it accepts, refuses or resets a connection. Safe to drop.
 pub(crate) async fn is_reachable(addr: &str) -> bool {
     for _ in 0..ATTEMPTS {
         match timeout(ANSWER_MAX, Stream::connect(addr)).await {
             Ok(Ok(_)) => return true,
-            Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => return true,
+            Ok(Err(error))
+                if matches!(
+                    error.kind(),
+                    ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset
+                ) =>
+            {
+                return true;
+            }
             Ok(Err(_)) | Err(_) => {}
         }
     }
@@ -60,6 +81,8 @@ pub(crate) async fn is_reachable(addr: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::future::ready;
+
     use tokio::net::TcpListener;
 
     use super::*;
@@ -82,5 +105,14 @@ mod tests {
         };
         let (is_gone, ()) = tokio::join!(is_gone(addr), close);
         assert!(is_gone);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_reset_of_a_new_connection_is_an_answer() {
+        let started = tokio::time::Instant::now();
+        let mut errors = [ErrorKind::ConnectionReset, ErrorKind::ConnectionRefused].into_iter();
+        assert!(is_gone_by(|| ready(Err(errors.next().unwrap().into()))).await);
+        assert_eq!(started.elapsed(), RETRY_DELAY);
+        assert!(!is_gone_by(|| ready(Err(ErrorKind::ConnectionReset.into()))).await);
     }
 }

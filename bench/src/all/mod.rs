@@ -7,11 +7,12 @@ mod comparison;
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Stdio,
 };
 
 use anyhow::Context as _;
 use serde_json::Value;
+use tokio::process::Command;
 
 use self::comparison::{Comparison, ROWS, Targets};
 use crate::{clusters::skepd_program, output::write};
@@ -62,12 +63,12 @@ pub struct All {
 
 impl All {
     /// Runs the parts, and writes `results.md` and `performance.svg`. A part that fails does not stop the others.
-    pub fn run(self) -> anyhow::Result<()> {
+    pub async fn run(self) -> anyhow::Result<()> {
         fs::create_dir_all(&self.out)?;
         let new = skepd_program(None)?;
         let (mut details, mut failed) = (String::new(), Vec::new());
         for (name, words) in COMPARED.into_iter().chain(OTHERS) {
-            match self.run_part(name, words, &new) {
+            match self.run_part(name, words, &new).await {
                 Ok(printed) => details += &format!("\n`skep-bench {words}`\n\n```\n{printed}```\n"),
                 Err(error) => failed.push(format!("{words}: {error:#}")),
             }
@@ -96,7 +97,7 @@ impl All {
     }
 
     /// Returns what the part has printed.
-    fn run_part(&self, name: &str, words: &str, new: &Path) -> anyhow::Result<String> {
+    async fn run_part(&self, name: &str, words: &str, new: &Path) -> anyhow::Result<String> {
         let result = self.out.join(name).with_extension("txt");
         if let Ok(printed) = fs::read_to_string(&result) {
             return Ok(printed);
@@ -112,11 +113,8 @@ impl All {
             }
             command.arg("--json").arg(result.with_extension("json"));
         }
-        let output = command
-            .stdin(Stdio::null())
-            .stderr(Stdio::inherit())
-            .output()
-            .context("cannot start it")?;
+        let part = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
+        let output = part.context("cannot start it")?.wait_with_output().await?;
         anyhow::ensure!(output.status.success(), "{}", output.status);
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
         write(&result, &printed)?;

@@ -1,4 +1,4 @@
-//! A row of a long listing. Its cells share one allocation: reading and freeing one for each took half of a listing's time.
+//! A row of a long listing. Its cells share one allocation, because 100,000 rows of separate strings are slow to read and free.
 
 pub struct Row<const CELLS: usize> {
     text: String,

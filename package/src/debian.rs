@@ -76,7 +76,7 @@ Architecture: {architecture}
 Maintainer: Skep <skep@skep.invalid>
 Installed-Size: {kib}
 Depends: libc6 (>= {}){libgcc}
-Recommends: ca-certificates
+Recommends: ca-certificates, iproute2
 Section: admin
 Priority: optional
 Description: control plane of a container swarm

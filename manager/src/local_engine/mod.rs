@@ -7,6 +7,7 @@ mod follower;
 mod join;
 mod pair;
 mod problem;
+mod stale_vxlan;
 mod step;
 pub(crate) mod unit;
 
@@ -99,7 +100,11 @@ pub fn start(
                         containers::node::run(&daemon, &engine.config)
                     )
                 };
-                shutdown.run_until_cancelled(both).await.map(drop)
+                let cleanup = stale_vxlan::run(|| engine.outcome.borrow().node_id.is_some());
+                tokio::select! {
+                    _ = shutdown.run_until_cancelled(both) => None,
+                    () = cleanup => None,
+                }
             }
             None => shutdown.run_until_cancelled(pair::release_engine(&daemon)).await,
         };

@@ -168,7 +168,14 @@ fn not_due(task: &Task) -> Reason {
 fn ended(state: TaskState, err: &str) -> Reason {
     let what = if state == TaskState::Failed { "it failed" } else { "its node rejected it" };
     let text = if err.is_empty() { what.to_owned() } else { format!("{what}: {err}") };
-    Reason::with(text, "check its logs with `skep service logs`")
+    let hint = match err.contains("error creating vxlan interface: file exists") {
+        true => {
+            "another interface on its node has the network's VXLAN ID; run `ip link show type vxlan` there, \
+             and `ip link delete NAME` if the name begins with vx-"
+        }
+        false => "check its logs with `skep service logs`",
+    };
+    Reason::with(text, hint)
 }
 
 /// Why an ended task is not replaced; `None` if it simply completed.

@@ -12,6 +12,7 @@ mod shell;
 mod shop;
 mod shop_takeover;
 mod sockets;
+mod stale_vxlan;
 mod sticky;
 mod usage;
 mod users;

@@ -48,7 +48,7 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
     let is_late = |node: &&Validity<'_>| is_overdue(node.not_before, node.not_after, facts.now);
     let late: Vec<&Validity<'_>> = all.iter().filter(is_late).collect();
     if late.is_empty() {
-        let what = format!("{} renew their certificates in time", counted(all.len(), "node"));
+        let what = "all nodes renew their certificates in time";
         return (!all.is_empty()).then(|| Finding::fine(ID, what)).into_iter().collect();
     }
     let has_expired = late.iter().any(|node| node.not_after <= facts.now);

@@ -157,6 +157,14 @@ impl Drop for Machine {
         if std::thread::panicking() {
             let (name, log) = (self.host().name(), log_tail(&self.skepd_log()));
             eprintln!("--- end of the log of skepd on {name}\n{log}");
+            if self.skepd.lock().is_some() && self.host().answers() {
+                // `program` may panic, and a second panic would abort all tests.
+                let skep = Path::new(env!("CARGO_BIN_EXE_skepd")).with_file_name("skep");
+                let mut doctor = self.host().command(skep);
+                let found = doctor.arg("doctor").output().map(|output| output.stdout);
+                let found = String::from_utf8_lossy(found.as_deref().unwrap_or_default());
+                eprintln!("--- skep doctor on {name}\n{found}");
+            }
         }
     }
 }

@@ -66,8 +66,12 @@ pub fn failing_tasks(facts: &Facts<'_>) -> Vec<Finding> {
             "service {name}: at least {} tasks failed within five minutes: {error}",
             failed.len()
         );
-        let finding = Finding::new("service-failures", Severity::Problem, what, "Read its logs:");
-        Some(finding.commands([command(["skep", "service", "logs", name])]).objects([&service.id]))
+        let (advice, verb) = match state(last) == TaskState::Rejected as i32 {
+            true => ("The last one never ran; see whether its successor does:", "explain"),
+            false => ("Read its logs:", "logs"),
+        };
+        let finding = Finding::new("service-failures", Severity::Problem, what, advice);
+        Some(finding.commands([command(["skep", "service", verb, name])]).objects([&service.id]))
     };
     tables.all::<Service>().filter_map(finding).take(LISTED_MAX).collect()
 }

@@ -18,6 +18,10 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
+/// Parts of errors that the Docker Engine reports.
+const MISSING_ADDRESS_ERROR: &str = "node is missing network attachments";
+const VXLAN_EXISTS_ERROR: &str = "error creating vxlan interface: file exists";
+
 /// A reason with hints.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Reason {
@@ -151,7 +155,10 @@ pub fn network_without_address<'t>(tables: &Tables, task: &'t Task) -> Option<&'
     let state = task::state(task);
     let starts = (TaskState::Assigned as i32..TaskState::Running as i32).contains(&state);
     let node = tables.get_text::<Node>(&task.node_id)?;
-    let may_lack = starts && is_wanted(task) || state == TaskState::Rejected as i32;
+    // A node gives its address back when its last task of the network ends, so then only the error tells.
+    let was_missing =
+        task.status.as_ref().is_some_and(|status| status.err.contains(MISSING_ADDRESS_ERROR));
+    let may_lack = starts && is_wanted(task) || was_missing;
     skep_allocator::network_without_address(node, task).filter(|_| may_lack)
 }
 
@@ -168,12 +175,13 @@ fn not_due(task: &Task) -> Reason {
 fn ended(state: TaskState, err: &str) -> Reason {
     let what = if state == TaskState::Failed { "it failed" } else { "its node rejected it" };
     let text = if err.is_empty() { what.to_owned() } else { format!("{what}: {err}") };
-    let hint = match err.contains("error creating vxlan interface: file exists") {
-        true => {
-            "another interface on its node has the network's VXLAN ID; run `ip link show type vxlan` there, \
-             and `ip link delete NAME` if the name begins with vx-"
-        }
-        false => "check its logs with `skep service logs`",
+    let hint = if err.contains(VXLAN_EXISTS_ERROR) {
+        "another interface on its node had the network's VXLAN ID; run `ip link show type vxlan` there, \
+         and `ip link delete NAME` if one is down and its name begins with vx-"
+    } else if state == TaskState::Rejected {
+        "it never ran, so it has no logs; the log of the engine on its node may say more"
+    } else {
+        "check its logs with `skep service logs`"
     };
     Reason::with(text, hint)
 }

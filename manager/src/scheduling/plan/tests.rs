@@ -499,16 +499,19 @@ async fn a_task_whose_node_has_no_address_says_so() {
         addresses: addresses.iter().map(|&address| address.into()).collect(),
         ..Default::default()
     };
-    for (addresses, state, waits) in [
-        (&[][..], TaskState::Preparing, true),
-        (&[], TaskState::Rejected, true),
-        (&[], TaskState::Running, false),
-        (&["10.0.0.2/24"], TaskState::Preparing, false),
+    let missing = "node is missing network attachments, ip addresses may be exhausted";
+    for (addresses, state, error, waits) in [
+        (&[][..], TaskState::Preparing, "", true),
+        (&[], TaskState::Rejected, missing, true),
+        (&[], TaskState::Rejected, "No such image: nginx:1", false),
+        (&[], TaskState::Running, "", false),
+        (&["10.0.0.2/24"], TaskState::Preparing, "", false),
     ] {
         let web = service("web", spec("web", replicated(1), "nginx:1"));
         let mut task = running(1, "n1", &web);
         task.networks = vec![attachment(&["10.0.0.3/24"])];
         task.status.as_mut().unwrap().set_state(state);
+        task.status.as_mut().unwrap().err = error.into();
         let node = Node { attachments: vec![attachment(addresses)], ..node("n1") };
         let harness = Harness::of(vec![node], vec![web], vec![task]).await;
         let reason = &harness.explain("web").await.tasks[0].reason;

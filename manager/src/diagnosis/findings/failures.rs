@@ -50,7 +50,7 @@ fn advice(activity: &str) -> &'static str {
         "logging" => "Check what reads the log of skepd, such as journald.",
         "listener" => "Raise the limit of open files (LimitNOFILE in the systemd unit).",
         "stale-vxlan" => {
-            "Tasks of its network cannot start there. Delete the interface as root; skepd needs `ip` and CAP_NET_ADMIN for that."
+            "If the interface is down, tasks of its network cannot start there: delete it as root. skepd needs `ip` and CAP_NET_ADMIN for that."
         }
         "manager-address" => {
             "Check that the other managers can reach the address that this one advertises."

@@ -28,9 +28,12 @@ async fn a_stale_vxlan_interface_is_explained_and_deleted() {
         id.parse::<u32>().ok().filter(|id| *id > 0).ok_or(id)
     });
     let stale = format!("vx-{id:06x}-{}", &network[..5]);
-    ip_link(manager, "add vxlan.other type vxlan id 7 dstport 4789");
+    ip_link(manager, "add vx-000007-site1 type vxlan id 7 dstport 4789");
     for machine in &machines {
-        ip_link(machine, &format!("add {stale} type vxlan id {id} dstport 4789"));
+        ip_link(
+            machine,
+            &format!("add {stale} type vxlan id {id} dstport 4789 proxy l2miss l3miss"),
+        );
     }
     let create = "service create --detach --name=web --mode=global --network=back";
     let create = create.split(' ').chain(["--stop-signal=KILL", IMAGE, "sleep", "600"]);
@@ -38,11 +41,11 @@ async fn a_stale_vxlan_interface_is_explained_and_deleted() {
 
     shop::wait_for_container(manager, "web");
     let left = ip_link(manager, "show type vxlan");
-    assert!(left.contains("vxlan.other") && !left.contains(&stale), "{left}");
+    assert!(left.contains("vx-000007-site1") && !left.contains(&stale), "{left}");
 
     // The worker has no `skepd`, so it needs an operator.
     eventually("the hint", || match manager.skep(&["service", "explain", "web"]) {
-        Ok(text) if text.contains("ip link delete") => Ok(()),
+        Ok(text) if text.contains("ip link delete") && !text.contains("an address") => Ok(()),
         other => Err(format!("{other:?}")),
     });
     ip_link(worker, &format!("delete {stale}"));

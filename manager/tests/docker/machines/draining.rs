@@ -1,4 +1,4 @@
-//! Traefik under constant load, through updates and a drain: with Skep's drain delay, and with stock Docker.
+//! Traefik under constant load, through updates, a drain and a scale-down: with Skep's drain delay, and with stock Docker.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -17,8 +17,8 @@ use crate::docker::support::Load;
 
 const UPDATES: usize = 10;
 
-/// Traefik's default is 15 s. An engine waits 2 s before it stops a container, which would hide a shorter interval.
-const POLL_INTERVAL: &str = "refreshseconds=4";
+/// Traefik's default is 15 s. An engine takes about 3 s to stop a container, which would hide a shorter interval.
+const POLL_INTERVAL: &str = "refreshseconds=5";
 
 /// Longer than the poll interval. The rest is for a busy machine.
 const DRAIN_DELAY: &str = "--label-add=skep.drain-delay=8s";
@@ -47,7 +47,7 @@ fn change(docker: Docker, manager: &Machine, arguments: &[&str]) {
 }
 
 /// Returns the number of requests, and the failed ones.
-fn update_and_drain(
+fn stop_tasks_under_load(
     manager: &Machine,
     worker: &Machine,
     docker: Docker,
@@ -77,6 +77,23 @@ fn update_and_drain(
     ]);
     shop::wait_for_routes(std::slice::from_ref(manager), 2);
 
+    // Returns just after a poll: the one at which Traefik learns to ask the tasks for another file.
+    let wait_for_poll = |file: &str, is_the_file: fn(&str) -> bool| {
+        let label = format!("--label-add=traefik.http.middlewares.name.replacepath.path=/{file}");
+        update(&["--detach", &label]);
+        eventually("Traefik's next poll", || {
+            let body = shop::request(manager.host().addr())?;
+            if is_the_file(&body) { Ok(()) } else { Err(body) }
+        });
+    };
+    let wait_for_containers = |expected: [usize; 2]| {
+        eventually("the containers of manager and worker", || {
+            let counts =
+                [manager, worker].map(|machine| shop::containers(machine, "shop_web").len());
+            if counts == expected { Ok(()) } else { Err(format!("{counts:?}, not {expected:?}")) }
+        });
+    };
+
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         let load = scope.spawn(|| {
@@ -92,19 +109,21 @@ fn update_and_drain(
         (0..UPDATES).for_each(|number| update(&[&format!("--env-add=VERSION={number}")]));
         shop::wait_for_container(worker, "shop_web");
         drain(worker.host().name());
-        eventually("both tasks on the manager", || {
-            let counts =
-                [manager, worker].map(|machine| shop::containers(machine, "shop_web").len());
-            if counts == [2, 0] { Ok(()) } else { Err(format!("{counts:?}")) }
-        });
+        wait_for_containers([2, 0]);
         shop::wait_for_routes(std::slice::from_ref(manager), 2);
+
+        // By chance, a poll can hide each stop so far. The worst time for a stop is just after one.
+        wait_for_poll("hosts", |body| body.contains("localhost"));
+        update(&["--detach", "--replicas=1"]);
+        wait_for_containers([1, 0]);
+        wait_for_poll("hostname", |body| !body.contains("localhost"));
         drop(stop);
         load.join().unwrap()
     })
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_request_fails_in_ten_updates_and_a_drain() {
+async fn no_request_fails_in_ten_updates_a_drain_and_a_scale_down() {
     let Some(machines) = Machine::start_for(Load::Alone, 4).await.and_then(shop::install) else {
         return;
     };
@@ -130,11 +149,11 @@ async fn no_request_fails_in_ten_updates_and_a_drain() {
                         &["node", "update", "--availability=drain", node],
                     )
                 };
-                update_and_drain(stock_manager, stock_worker, Machine::engine_docker, drain)
+                stop_tasks_under_load(stock_manager, stock_worker, Machine::engine_docker, drain)
             });
             let drain =
                 |node: &str| drop(manager.skep(&["node", "drain", "--wait=1m", node]).unwrap());
-            (update_and_drain(manager, worker, Machine::docker, drain), stock.join().unwrap())
+            (stop_tasks_under_load(manager, worker, Machine::docker, drain), stock.join().unwrap())
         })
     });
     eprintln!(

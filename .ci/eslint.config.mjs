@@ -55,9 +55,9 @@ export default [
       "no-useless-return": "error",
     },
   },
-  { files: ["dashboard/web/**"], languageOptions: { globals: known(browser) } },
+  { files: ["ctl/dashboard/web/**"], languageOptions: { globals: known(browser) } },
   {
-    files: ["dashboard/tests/**"],
+    files: ["ctl/dashboard/tests/**"],
     languageOptions: { globals: known([...node, ...browser]) },
   },
   {

@@ -4,7 +4,7 @@ use std::error::Error;
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
-    let files = protox::compile(["peers.proto"], ["proto", "../../../proto/proto"])?;
+    let files = protox::compile(["peers.proto"], ["proto", "../../proto/proto"])?;
     tonic_prost_build::configure()
         .bytes(".")
         .extern_path(".raftpb", "::skep_proto::raftpb")

@@ -200,7 +200,7 @@
 //!
 //! A node that lost its log must not come back under its old raft id, because it has forgotten its votes. Remove it,
 //! and let it join under a new node id ([`NodeHandle::join`] returns the old raft id for a known node id). The program
-//! decides which [`Start`] applies; `raft/examples/peers` shows how to do that with a static list of nodes.
+//! decides which [`Start`] applies; `examples/peers` shows how to do that with a static list of nodes.
 //!
 //! # Malformed messages
 //!

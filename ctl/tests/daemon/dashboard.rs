@@ -21,7 +21,7 @@ use crate::daemon::skepd::{Daemon, SKEP, programs};
 pub const PACKAGES: [&str; 2] = ["playwright-core@1.66.0", "axe-core@4.14.1"];
 /// Time for a change to arrive, on a busy machine.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(30);
-pub const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../dashboard/tests");
+pub const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/dashboard/tests");
 
 /// A dashboard for this socket, and the command that uses it in a browser; `None` if the test is skipped.
 fn in_browser(script: &str, socket: &Path) -> Option<(Dashboard, Command)> {

@@ -1,4 +1,4 @@
-//! `skep-fuzz`: libFuzzer with one of the targets. `fuzz/run` builds and starts it.
+//! `skep-fuzz`: libFuzzer with one of the targets. `dev/fuzz/run` builds and starts it.
 
 #![no_main]
 

@@ -47,7 +47,8 @@ enum Format {
 
 fn main() -> anyhow::Result<()> {
     let options = Options::parse();
-    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("no workspace")?;
+    let workspace =
+        Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).context("no workspace")?;
     let programs = match options.programs {
         Some(folder) => folder,
         None => build(workspace)?,

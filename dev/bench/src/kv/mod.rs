@@ -1,4 +1,4 @@
-//! `skep-bench kv`: compares the key/value store of `raft/examples/kv` with etcd. Both run on loopback with their logs
+//! `skep-bench kv`: compares the key/value store of `examples/kv` with etcd. Both run on loopback with their logs
 //! on the same disk, and get the same load in turn, in several rounds.
 //!
 //! Every client has its own connection to the leader and one request in flight, as in etcd's own benchmark. `kv` speaks

@@ -27,6 +27,6 @@ pub fn run(input: &[u8]) -> bool {
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../stack/tests/files");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../stack/tests/files");
     fs::read_dir(folder).unwrap().filter_map(|entry| fs::read(entry.unwrap().path()).ok()).collect()
 }

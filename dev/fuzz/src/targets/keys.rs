@@ -113,7 +113,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         unlock_key().expose().as_bytes().into(),
         JoinToken::generate(NODE.root.digest(), false).expose().into(),
     ];
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../ca/tests/fixtures");
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ca/tests/fixtures");
     seeds.extend(
         fs::read_dir(fixtures).unwrap().map(|entry| fs::read(entry.unwrap().path()).unwrap()),
     );

@@ -28,7 +28,7 @@ fn the_released_package_is_upgraded() {
     prepare(&guest);
     let (folder, [package]) = packages(["deb"]);
     let script = Path::new(SOURCES).join("scripts/released-package.sh");
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     run(Command::new("sh").current_dir(&folder).args([script, repository, release])).unwrap();
     guest.upload(&package, "skep.deb");
     guest.upload(&folder.path().join("released.deb"), "released.deb");

@@ -71,7 +71,7 @@ fn the_examples_on_the_page_work() {
     if skipped(missing_programs("the examples", &["curl"])) {
         return;
     }
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/kv.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/kv.md");
     // Use another address, in case somebody is trying the page on this machine.
     let page = std::fs::read_to_string(page).expect("the page");
     let page = page.replace("127.0.0.1", &own_address().to_string());

@@ -53,6 +53,10 @@ fn a_stack_survives_takeover_restarts_upgrade_undo_and_purge() {
     manager.expect(SOCKET_INODE, &inode);
     manager.wait_for("skep backup verify /home/alice/backups/*.backup > /dev/null", "");
 
+    lab.step("stale VXLAN interface");
+    manager.run("ip link add vx-001fff-abcde type vxlan id 8191 dstport 4789 proxy l2miss l3miss");
+    manager.wait_for("test ! -e /sys/class/net/vx-001fff-abcde", "");
+
     lab.step("removal and reinstallation");
     let containers = manager.run(CONTAINERS);
     manager.run("dpkg -r skep; docker ps; dpkg -i skep.deb");

@@ -7,12 +7,14 @@
 
 mod assignments;
 pub mod duration;
+mod invalid_value;
 mod key;
 pub mod quantities;
 mod text;
 mod variables;
 
 pub use assignments::{assignment, assignments};
+pub use invalid_value::InvalidValue;
 pub use key::{
     JOIN_TOKEN_PREFIX, UNLOCK_KEY_PREFIX, find_key, key_line, read_key, read_line,
     read_prefixed_key,

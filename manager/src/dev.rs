@@ -19,12 +19,15 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    config::Config,
-    control_socket,
-    daemon::{Daemon, InitOptions, JoinOptions, State},
-    docker_api, local_engine,
-    node::NewClusterOptions,
+    docker_api,
     options::{DevOptions, DockerOptions},
+};
+use skep_engine::local_engine;
+use skep_node::control_socket;
+use skep_node::{
+    config::Config,
+    daemon::{Daemon, InitOptions, JoinOptions, State},
+    node::NewClusterOptions,
 };
 
 /// Timeout for the start of each daemon.

@@ -33,13 +33,17 @@ use self::{
     find_engine::find_engine,
 };
 use crate::{
+    options::{DockerAddress, DockerOptions, EngineOption},
+    systemd::ActivatedSockets,
+};
+use skep_engine::{
+    local_engine::EngineConfig,
+    socket_mounts::{self, Sockets},
+};
+use skep_node::{
     access::{engine_guard::EngineGuard, port},
     daemon::{Daemon, State},
-    local_engine::EngineConfig,
-    options::{DockerAddress, DockerOptions, EngineOption},
     request_path::RequestPath,
-    socket_mounts::{self, Sockets},
-    systemd::ActivatedSockets,
 };
 
 /// Name of the default socket.

@@ -7,16 +7,20 @@ use std::{process::ExitCode, time::Duration};
 use anyhow::{Context as _, anyhow};
 use clap::{CommandFactory as _, FromArgMatches as _};
 use skep_ca::Clock;
+use skep_engine::local_engine;
 use skep_manager::{
-    backup::schedule::Schedule,
-    config::{Config, manager_addr},
-    control_socket,
-    daemon::{Daemon, InitOptions, JoinOptions, State},
-    dev, docker_api, local_engine, logging, metrics,
-    node::NewClusterOptions,
+    dev, docker_api,
     options::{Command, DaemonOptions, Options},
     systemd::{self, ActivatedSockets},
     unused_options::unused_options,
+};
+use skep_node::control_socket;
+use skep_node::{
+    backup::schedule::Schedule,
+    config::{Config, manager_addr},
+    daemon::{Daemon, InitOptions, JoinOptions, State},
+    logging, metrics,
+    node::NewClusterOptions,
 };
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
@@ -116,7 +120,7 @@ async fn daemon(
     activated: &ActivatedSockets,
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
-    let config = Config::from_options(options).map_err(anyhow::Error::msg)?;
+    let config = skep_manager::config::from_options(options)?;
     for (option, reason) in unused_options(options) {
         warn!("{option} has no effect {reason}");
     }

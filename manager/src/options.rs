@@ -6,12 +6,13 @@ use std::{
 };
 
 use clap::{ArgAction, Args, Parser, Subcommand, ValueEnum, builder::BoolishValueParser};
+use skep_input::InvalidValue;
 use skep_input::trimmed;
+use skep_node::logging::LogFormat;
 
-use crate::{backup::options::BackupOptions, socket_mounts::helper};
+use skep_engine::socket_mounts::helper;
+use skep_node::backup::options::BackupOptions;
 
-/// The port that SwarmKit's managers listen on.
-pub const MANAGER_PORT: u16 = 2377;
 /// Default state folder.
 pub const DEFAULT_STATE_DIR: &str = "/var/lib/skep";
 /// Where operators reach a daemon.
@@ -197,18 +198,18 @@ pub enum EngineOption {
     Socket(PathBuf),
 }
 
-fn engine(text: &str) -> Result<EngineOption, String> {
+fn engine(text: &str) -> Result<EngineOption, InvalidValue> {
     match docker_address(text) {
         Ok(DockerAddress::Unix(path)) => Ok(EngineOption::Socket(path)),
         Ok(DockerAddress::None) => Ok(EngineOption::None),
         _ if text.trim() == "auto" => Ok(EngineOption::Auto),
-        _ => {
-            Err("write auto, none or unix:///PATH, for example unix:///var/run/docker.sock".into())
-        }
+        _ => Err(InvalidValue::new(
+            "write auto, none or unix:///PATH, for example unix:///var/run/docker.sock",
+        )),
     }
 }
 
-fn docker_address(text: &str) -> Result<DockerAddress, String> {
+fn docker_address(text: &str) -> Result<DockerAddress, InvalidValue> {
     let text = text.trim();
     if text == "none" {
         return Ok(DockerAddress::None);
@@ -217,7 +218,7 @@ fn docker_address(text: &str) -> Result<DockerAddress, String> {
         Some(("unix", path)) if path.starts_with('/') => Ok(DockerAddress::Unix(path.into())),
         Some(("tcp", addr)) => socket_addr(addr).map(DockerAddress::Tcp),
         None if text.starts_with('/') => Ok(DockerAddress::Unix(text.into())),
-        _ => Err("write unix:///PATH, tcp://IP:PORT or none".into()),
+        _ => Err(InvalidValue::new("write unix:///PATH, tcp://IP:PORT or none")),
     }
 }
 
@@ -239,7 +240,7 @@ pub struct DevOptions {
 }
 
 /// An address to listen on for other nodes; the port may be left out.
-fn listen(text: &str) -> Result<SocketAddr, String> {
+fn listen(text: &str) -> Result<SocketAddr, InvalidValue> {
     match text.trim().parse::<IpAddr>() {
         Ok(ip) => Ok(SocketAddr::new(ip, MANAGER_PORT)),
         Err(_) => socket_addr(text),
@@ -247,27 +248,18 @@ fn listen(text: &str) -> Result<SocketAddr, String> {
 }
 
 /// An address to listen on: `IP:PORT`, `NAME:PORT`, or `:PORT` for every interface.
-fn socket_addr(text: &str) -> Result<SocketAddr, String> {
-    let expected = "write IP:PORT, for example 127.0.0.1:9323";
+fn socket_addr(text: &str) -> Result<SocketAddr, InvalidValue> {
+    let expected = || InvalidValue::new("write IP:PORT, for example 127.0.0.1:9323");
     let text = text.trim();
     if let Some(port) = text.strip_prefix(':') {
-        let port = port.parse().map_err(|_| expected)?;
+        let port = port.parse().map_err(|_| expected())?;
         return Ok(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port));
     }
     let found: Vec<SocketAddr> = match text.parse() {
         Ok(addr) => return Ok(addr),
-        Err(_) => text.to_socket_addrs().map_err(|_| expected)?.collect(),
+        Err(_) => text.to_socket_addrs().map_err(|_| expected())?.collect(),
     };
-    found.iter().find(|a| a.is_ipv4()).or(found.first()).copied().ok_or_else(|| expected.into())
-}
-
-/// How log lines look.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum LogFormat {
-    /// For people.
-    Text,
-    /// One JSON object a line.
-    Json,
+    found.iter().find(|a| a.is_ipv4()).or(found.first()).copied().ok_or_else(expected)
 }
 
 /// Whether a node is offered tasks.
@@ -293,10 +285,10 @@ impl Availability {
     }
 }
 
-fn container_access(text: &str) -> Result<skep_proto::skep::ContainerAccess, String> {
+fn container_access(text: &str) -> Result<skep_proto::skep::ContainerAccess, InvalidValue> {
     let name = format!("CONTAINER_ACCESS_{}", text.trim().to_ascii_uppercase());
     skep_proto::skep::ContainerAccess::from_str_name(&name)
-        .ok_or_else(|| "write all, usage or none".to_owned())
+        .ok_or_else(|| InvalidValue::new("write all, usage or none"))
 }
 
 #[cfg(test)]

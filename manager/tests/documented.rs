@@ -5,12 +5,12 @@ use std::{collections::BTreeSet, path::Path};
 
 use clap::CommandFactory as _;
 use skep_ca::Clock;
-use skep_manager::{
+use skep_manager::options::Options;
+use skep_node::control_socket;
+use skep_node::{
     config::Config,
-    control_socket,
     daemon::{Daemon, InitOptions, State},
     metrics,
-    options::Options,
 };
 use skep_proto::swarmkit::node_spec;
 use tokio::task::JoinSet;
@@ -118,9 +118,9 @@ async fn every_served_metric_is_documented() {
     assert!(undocumented.is_empty(), "docs/metrics.md does not explain {undocumented:?}");
     // Without tasks there is no line for them; the suffix of an info metric is added when it is written.
     let code = concat!(
-        include_str!("../src/metrics.rs"),
-        include_str!("../src/workloads/metrics.rs"),
-        include_str!("../src/usage/metrics.rs")
+        include_str!("../node/src/metrics.rs"),
+        include_str!("../services/src/workloads/metrics.rs"),
+        include_str!("../services/src/usage/metrics.rs")
     );
     let stale: Vec<_> = documented
         .difference(&served)

@@ -4,6 +4,10 @@
 //! network and clocks. The `operator` uses the swarm while `faults` break the world, and the `invariants` check each
 //! step. Then the faults end, the swarm must converge, and removing all services must leave nothing behind.
 
+// First, so that its macro applies to all other modules.
+#[macro_use]
+mod violation;
+
 mod faults;
 mod invariants;
 mod operator;
@@ -16,6 +20,7 @@ use std::time::Duration;
 pub use plan::Plan;
 
 use self::{faults::Faults, invariants::Invariants, operator::Operator, world::World};
+pub use crate::violation::Violation;
 
 /// Timeout for forming the swarm, without faults.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -27,9 +32,6 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval between two checks of a condition that is waited for.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The name of the violated invariant, a colon, and what happened.
-type Violation = String;
-
 struct Simulation {
     world: World,
     faults: Faults,
@@ -38,7 +40,7 @@ struct Simulation {
 }
 
 /// Runs one history in the current folder. The error names the first violated invariant.
-pub fn run(plan: Plan) -> Result<(), String> {
+pub fn run(plan: Plan) -> Result<(), Violation> {
     timeline::record("plan", format_args!("{plan:?}"));
     let operator = Operator::new(&plan);
     let invariants = Invariants::new(operator.shared_ledger());
@@ -96,7 +98,7 @@ impl Simulation {
         &mut self,
         name: &str,
         timeout: Duration,
-        condition: impl Fn(&Simulation) -> Result<(), String>,
+        condition: impl Fn(&Simulation) -> Result<(), Violation>,
     ) -> Result<(), Violation> {
         let deadline = self.world.now() + timeout;
         loop {
@@ -106,7 +108,7 @@ impl Simulation {
             }
             match condition(self) {
                 Err(missing) if self.world.now() >= deadline => {
-                    return Err(format!("{name}: after {timeout:?}, {missing}"));
+                    return Err(violation!("{name}: after {timeout:?}, {missing}"));
                 }
                 Err(_) => {}
                 Ok(()) => return Ok(()),

@@ -96,13 +96,15 @@ fn run_seed(seed: u64, options: &Options) -> anyhow::Result<bool> {
         let plan = Plan::new(seed);
         skep_simulation::run(if is_reference { plan.with_reference_size() } else { plan })
     });
-    let result = running?.join().unwrap_or_else(|_| Err("the simulation has panicked".to_owned()));
+    let result = running?
+        .join()
+        .unwrap_or_else(|_| Err(skep_simulation::Violation::new("the simulation has panicked")));
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
     let outcome = Outcome {
         fingerprint: timeline::fingerprint(),
         simulated_seconds: timeline::now().as_secs_f64(),
         cpu_seconds: Duration::try_from(cpu)?.as_secs_f64(),
-        violation: result.err(),
+        violation: result.err().map(|violation| violation.to_string()),
     };
     // A reader such as `head` may have gone.
     let _ = writeln!(io::stdout(), "{outcome}");

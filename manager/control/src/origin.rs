@@ -105,7 +105,7 @@ impl Author {
 
 /// Copies the entrance and the identity of a request into its metadata, which the gateway forwards to the leader. It replaces what the client
 /// sent there.
-pub(super) fn add_to_metadata<B>(request: &mut http::Request<B>) {
+pub fn add_to_metadata<B>(request: &mut http::Request<B>) {
     let mut metadata = MetadataMap::from_headers(std::mem::take(request.headers_mut()));
     metadata.remove_bin(ENTRANCE_KEY);
     metadata.remove_bin(IDENTITY_KEY);

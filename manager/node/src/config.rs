@@ -5,12 +5,13 @@ use std::{
     path::PathBuf,
 };
 
+use skep_input::InvalidValue;
 use skep_proto::swarmkit::node_spec;
 
-use crate::{
-    local_engine::EngineHandle,
-    options::{DaemonOptions, MANAGER_PORT},
-};
+use crate::engine::EngineHandle;
+
+/// The port that SwarmKit's managers listen on.
+pub const MANAGER_PORT: u16 = 2377;
 
 /// The settings of one daemon.
 #[derive(Clone, Debug)]
@@ -37,47 +38,7 @@ pub struct Config {
     pub engine: EngineHandle,
 }
 
-/// Maximum length of a host name (RFC 1035 §2.3.4).
-const HOSTNAME_LEN_MAX: usize = 253;
-
 impl Config {
-    /// The settings behind a command line, with the machine's name filled in.
-    pub fn from_options(options: &DaemonOptions) -> Result<Config, String> {
-        let hostname = match &options.hostname {
-            Some(name) => name.clone(),
-            None => hostname::get()
-                .map_err(|error| {
-                    format!("the machine's name cannot be read ({error}): give --hostname")
-                })?
-                .to_string_lossy()
-                .into_owned(),
-        };
-        if hostname.is_empty() || hostname.len() > HOSTNAME_LEN_MAX {
-            return Err(format!(
-                "the host name {hostname:?} is not usable: give --hostname with 1 to {HOSTNAME_LEN_MAX} characters"
-            ));
-        }
-        let advertise = match &options.advertise {
-            // A node that joined with 0.0.0.0 goes on: the leader has replaced that address.
-            Some(addr) => {
-                Some(resolved(addr).map_err(|error| format!("--advertise {addr:?}: {error}"))?)
-            }
-            None => None,
-        };
-        Ok(Config {
-            state_dir: options.state_dir.clone(),
-            listen: options.listen,
-            advertise,
-            control: options.control.clone(),
-            metrics: options.metrics,
-            hostname,
-            availability: options.availability.to_wire(),
-            unlock_key_file: options.unlock_key_file.clone(),
-            force_new_cluster: options.force_new_cluster,
-            engine: EngineHandle::default(),
-        })
-    }
-
     /// The listen address, unless the node chooses another port.
     pub fn listen_or_default(&self) -> SocketAddr {
         self.listen.unwrap_or((Ipv4Addr::UNSPECIFIED, MANAGER_PORT).into())
@@ -108,7 +69,7 @@ impl Address {
 
 /// Parses an advertised address that other nodes can use: `HOST`, `HOST:PORT`, or the name of a network interface as the
 /// host.
-pub fn advertised(text: &str) -> Result<Address, String> {
+pub fn advertised(text: &str) -> Result<Address, InvalidValue> {
     let addr = resolved(text)?;
     let host = &addr.host;
     let is_address = match host.parse::<IpAddr>() {
@@ -119,13 +80,15 @@ pub fn advertised(text: &str) -> Result<Address, String> {
     if is_address {
         Ok(addr)
     } else {
-        Err("advertise address must be a non-zero IP address or network interface (with optional port number), or a \
-             host name"
-            .into())
+        Err(InvalidValue::new(
+            "advertise address must be a non-zero IP address or network interface (with optional port number), or a \
+             host name",
+        ))
     }
 }
 
-fn resolved(text: &str) -> Result<Address, String> {
+/// Like [`advertised`], but also accepts addresses that other nodes cannot use.
+pub fn resolved(text: &str) -> Result<Address, InvalidValue> {
     let Address { host, port } = host_and_port(text)?;
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
     let addrs: Vec<IpAddr> =
@@ -135,12 +98,12 @@ fn resolved(text: &str) -> Result<Address, String> {
 }
 
 /// The address of a manager to join, from `HOST` or `HOST:PORT`.
-pub fn manager_addr(text: &str) -> Result<String, String> {
+pub fn manager_addr(text: &str) -> Result<String, InvalidValue> {
     host_and_port(text).map(|addr| addr.with_default_port(MANAGER_PORT))
 }
 
 /// The one address of an interface that others can use: of IPv4 if it has one, else of IPv6.
-fn address_of(interface: &str, addrs: &[IpAddr]) -> Result<IpAddr, String> {
+fn address_of(interface: &str, addrs: &[IpAddr]) -> Result<IpAddr, InvalidValue> {
     let link_local = |addr: &IpAddr| match addr {
         IpAddr::V4(addr) => addr.is_link_local(),
         IpAddr::V6(addr) => addr.is_unicast_link_local(),
@@ -149,24 +112,29 @@ fn address_of(interface: &str, addrs: &[IpAddr]) -> Result<IpAddr, String> {
     let (v4, v6): (Vec<&IpAddr>, Vec<&IpAddr>) = usable.partition(|addr| addr.is_ipv4());
     match if v4.is_empty() { &v6 } else { &v4 }.as_slice() {
         [addr] => Ok(**addr),
-        [] => Err(format!("the interface {interface} has no address that others can use")),
-        [first, second, ..] => Err(format!(
+        [] => Err(InvalidValue::new(format!(
+            "the interface {interface} has no address that others can use"
+        ))),
+        [first, second, ..] => Err(InvalidValue::new(format!(
             "the interface {interface} has several addresses, {first} and {second}: name the one to use"
-        )),
+        ))),
     }
 }
 
 /// Host and port of a text that need not have a port; IPv6 needs brackets only with one.
-pub fn host_and_port(text: &str) -> Result<Address, String> {
-    let expected =
-        "expected an address as HOST or HOST:PORT, for example 192.0.2.1 or [2001:db8::1]:2377";
+pub fn host_and_port(text: &str) -> Result<Address, InvalidValue> {
+    let expected = || {
+        InvalidValue::new(
+            "expected an address as HOST or HOST:PORT, for example 192.0.2.1 or [2001:db8::1]:2377",
+        )
+    };
     let text = text.trim();
     let (host, port) = match text.parse::<Ipv6Addr>() {
         Ok(_) => (text, None),
         Err(_) => match text.rsplit_once(':') {
             // The colon belongs to the address.
             Some(_) if text.ends_with(']') => (text, None),
-            Some((host, port)) => (host, Some(port.parse().map_err(|_| expected)?)),
+            Some((host, port)) => (host, Some(port.parse().map_err(|_| expected())?)),
             None => (text, None),
         },
     };
@@ -180,7 +148,7 @@ pub fn host_and_port(text: &str) -> Result<Address, String> {
     if is_host && !is_ambiguous && port != Some(0) {
         Ok(Address { host: bare.unwrap_or(host).to_owned(), port })
     } else {
-        Err(expected.into())
+        Err(expected())
     }
 }
 
@@ -228,7 +196,10 @@ mod tests {
         assert_eq!(advertised("192.0.2.1", 7), Ok("192.0.2.1:7".into()));
         assert_eq!(advertised("manager-1", 7), Ok("manager-1:7".into()));
         for none in ["0.0.0.0", "[::]:7", "10.0.0.300", "10"] {
-            assert!(advertised(none, 7).unwrap_err().contains("non-zero IP address"), "{none}");
+            assert!(
+                advertised(none, 7).unwrap_err().to_string().contains("non-zero IP address"),
+                "{none}"
+            );
         }
         let addrs = |all: &[&str]| all.iter().map(|a| a.parse().unwrap()).collect::<Vec<IpAddr>>();
         let one = address_of("eth0", &addrs(&["fe80::1", "2001:db8::1", "192.0.2.1"]));

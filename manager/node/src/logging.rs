@@ -11,14 +11,35 @@ use tracing_subscriber::{
     filter::LevelFilter,
     fmt::{self, writer::MakeWriterExt as _},
     layer::SubscriberExt as _,
-    util::SubscriberInitExt as _,
+    util::{SubscriberInitExt as _, TryInitError},
 };
-
-use crate::options::LogFormat;
 
 /// Lines that wait for the reader. Further ones are dropped.
 const QUEUED_LINES_MAX: usize = 16_384;
 const DROP_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How log lines look.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum LogFormat {
+    /// For people.
+    Text,
+    /// One JSON object a line.
+    Json,
+}
+
+/// Why the logger was not installed.
+#[derive(Debug, thiserror::Error)]
+pub enum LoggerError {
+    /// The value of `--log-level` is wrong.
+    #[error(
+        "--log-level {0:?} is not understood: use error, warn, info, debug or trace, also per module as in \
+         info,skep_raft=debug"
+    )]
+    InvalidLevel(String),
+    /// The process already has a logger.
+    #[error("the logger cannot be installed: {0}")]
+    AlreadyInstalled(#[from] TryInitError),
+}
 
 /// The installed logger. Dropping it writes the queued lines, for at most a second.
 pub struct Logger {
@@ -49,28 +70,25 @@ impl Logger {
 }
 
 /// Former modules of `skep_manager`, and where they are now. A level for `skep_manager` includes them.
-const MOVED_MODULES: [(&str, &str); 5] = [
-    ("allocator", "skep_allocator"),
-    ("dispatcher", "skep_dispatcher"),
-    ("enforcer", "skep_scheduler::enforcer"),
-    ("orchestrator", "skep_orchestrator"),
-    ("scheduler", "skep_scheduler"),
+const MOVED_MODULES: [(&str, &str); 12] = [
+    // The modules of these crates have kept their names.
+    ("", "skep_control"),
+    ("", "skep_engine"),
+    ("", "skep_node"),
+    ("", "skep_services"),
+    ("::allocator", "skep_allocator"),
+    ("::containers::node", "skep_engine::containers"),
+    ("::dispatcher", "skep_dispatcher"),
+    ("::enforcer", "skep_scheduler::enforcer"),
+    ("::leader::raft_timing", "skep_control::raft_timing"),
+    ("::orchestrator", "skep_orchestrator"),
+    ("::scheduler", "skep_scheduler"),
+    ("::workloads::prometheus", "skep_control::prometheus"),
 ];
 
-/// Installs the logger for the life of the process. Lines that are queued at its exit may be lost.
-#[deprecated(note = "use `install`, whose result writes the queued lines when it is dropped")]
-pub fn init(format: LogFormat, level: &str) -> Result<(), String> {
-    install(format, level).map(std::mem::forget)
-}
-
 /// Installs the logger. Fails if the level is invalid.
-pub fn install(format: LogFormat, level: &str) -> Result<Logger, String> {
-    let refused = || {
-        format!(
-            "--log-level {level:?} is not understood: use error, warn, info, debug or trace, also per module as in \
-             info,skep_raft=debug"
-        )
-    };
+pub fn install(format: LogFormat, level: &str) -> Result<Logger, LoggerError> {
+    let refused = || LoggerError::InvalidLevel(level.to_owned());
     let directives = directives(level).ok_or_else(refused)?;
     let filter = EnvFilter::try_new(directives).map_err(|_| refused())?;
     let queue =
@@ -86,8 +104,7 @@ pub fn install(format: LogFormat, level: &str) -> Result<Logger, String> {
     tracing_subscriber::registry()
         .with(lines.with_filter(filter))
         .with(failures::FailureLayer.with_filter(LevelFilter::WARN))
-        .try_init()
-        .map_err(|error| format!("the logger cannot be installed: {error}"))?;
+        .try_init()?;
     Ok(logger)
 }
 
@@ -126,9 +143,11 @@ fn directives(text: &str) -> Option<String> {
 /// The directives for a module, also under its former name.
 fn of_module(module: &str, level: &str) -> Vec<String> {
     let moved = MOVED_MODULES.iter().filter_map(|(before, now)| {
-        match module.strip_prefix("skep_manager")? {
-            "" => Some((*now).to_owned()),
-            inner => Some(format!("{now}{}", inner.strip_prefix("::")?.strip_prefix(before)?)),
+        let inner = module.strip_prefix("skep_manager")?;
+        if before.starts_with(inner) {
+            Some((*now).to_owned())
+        } else {
+            Some(format!("{now}{}", inner.strip_prefix(before)?))
         }
     });
     let modules = iter::once(module.to_owned()).chain(moved);
@@ -147,8 +166,10 @@ mod tests {
         assert_eq!(directives("skep_manager=debug"), Some(expected));
         let one = directives("info,skep_manager::allocator::pass").unwrap();
         assert!(one.ends_with(",skep_allocator::pass=trace"), "{one}");
-        let other = directives("skep_manager::node=warn");
-        assert_eq!(other.as_deref(), Some("error,skep_manager::node=warn"));
+        let leader = directives("skep_manager::leader=warn").unwrap();
+        assert!(leader.contains(",skep_node::leader=warn,"), "{leader}");
+        assert!(leader.ends_with(",skep_control::raft_timing=warn"), "{leader}");
+        assert!(!leader.contains("skep_node="), "{leader}");
     }
 
     #[test]

@@ -195,8 +195,8 @@ fn register_manager(
 ) {
     raft(registry, status);
     objects(registry, tables);
-    crate::workloads::register_metrics(registry, tables);
-    crate::usage::register_metrics(registry, tables, &services.reports.samples());
+    skep_services::workloads::register_metrics(registry, tables);
+    skep_services::usage::register_metrics(registry, tables, &services.reports.samples());
     let (nodes, calls) = services.links.counts();
     gauge(
         registry,

@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use rand::{SeedableRng, rngs::StdRng};
-use skep_manager::node::machine::{Machine, refusal};
+use skep_node::node::machine::{Machine, refusal};
 use skep_raft::sim::{Host, Watched};
 use skep_raft::{
     ApplyError, Committed, Epoch, Membership, Refusal, RestoreError, SnapshotWriter, StateMachine,

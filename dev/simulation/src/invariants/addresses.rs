@@ -8,6 +8,7 @@ use skep_proto::swarmkit::{
 };
 
 use super::change::Change;
+use crate::Violation;
 
 /// An address or a port, where it is unique.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,7 +18,7 @@ enum Claim<'a> {
     HostPort { node: &'a str, port: u32 },
 }
 
-pub fn check(change: &Change) -> Result<(), String> {
+pub fn check(change: &Change) -> Result<(), Violation> {
     let tables = change.new;
     let mut claims: Vec<(Claim, &str)> = Vec::new();
     for node in tables.all::<Node>() {
@@ -46,7 +47,7 @@ pub fn check(change: &Change) -> Result<(), String> {
     let mut owners = BTreeMap::new();
     for (claim, owner) in &claims {
         if let Some(other) = owners.insert(claim, owner) {
-            return Err(format!("{claim:?} belongs to {other} and to {owner}"));
+            return Err(violation!("{claim:?} belongs to {other} and to {owner}"));
         }
     }
     Ok(())

@@ -7,6 +7,7 @@ use skep_objects::{autoscale::replicas, labels};
 use skep_proto::swarmkit::Service;
 
 use super::change::Change;
+use crate::Violation;
 use crate::timeline;
 
 const WINDOW: Duration = Duration::from_secs(300);
@@ -20,7 +21,7 @@ pub struct Autoscaling {
 }
 
 impl Autoscaling {
-    pub fn check(&mut self, change: &Change) -> Result<(), String> {
+    pub fn check(&mut self, change: &Change) -> Result<(), Violation> {
         let count = |service: &Service| service.spec.as_ref().and_then(replicas).unwrap_or(0);
         for (old, new) in change.of::<Service>().filter_map(|(old, new)| old.zip(new)) {
             let (from, to, now) = (count(old), count(new), change.world.now());
@@ -50,7 +51,7 @@ impl Autoscaling {
                 }
                 continue;
             };
-            return Err(format!("from {from} to {to} replicas: {wrong}"));
+            return Err(violation!("from {from} to {to} replicas: {wrong}"));
         }
         Ok(())
     }

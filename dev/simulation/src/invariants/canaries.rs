@@ -7,8 +7,9 @@ use skep_proto::swarmkit::{Node, Service, Task, service_spec::Mode};
 use skep_store::{Object as _, Tables};
 
 use super::change::{Change, mode, task_spec};
+use crate::Violation;
 
-pub fn check(change: &Change) -> Result<(), String> {
+pub fn check(change: &Change) -> Result<(), Violation> {
     for service in change.new.all::<Service>() {
         let Some(now) = share(change.new, service) else { continue };
         let old = change
@@ -19,7 +20,7 @@ pub fn check(change: &Change) -> Result<(), String> {
         let (before, after) = (slots(change.old, service), slots(change.new, service));
         if after.len() > allowed && !after.is_subset(&before) {
             let name = service.name().unwrap_or_default();
-            return Err(format!(
+            return Err(violation!(
                 "{name} has {} canaries, and its step allows {allowed}",
                 after.len()
             ));

@@ -8,21 +8,22 @@ use skep_proto::{
 use skep_resources::Typed as _;
 
 use super::change::describe_task;
+use crate::Violation;
 use crate::world::World;
 
-pub fn check(world: &World) -> Result<(), String> {
-    let tables = world.committed().ok_or("there is no swarm")?;
+pub fn check(world: &World) -> Result<(), Violation> {
+    let tables = world.committed().ok_or_else(|| violation!("there is no swarm"))?;
     if let Some(service) = tables.all::<Service>().next() {
-        return Err(format!("service {} is left", service.id));
+        return Err(violation!("service {} is left", service.id));
     }
     if let Some(task) = tables.all::<Task>().next() {
-        return Err(format!("{} is left", describe_task(tables, task)));
+        return Err(violation!("{} is left", describe_task(tables, task)));
     }
     let mut kinds = tables.all::<Resource>().map(|resource| resource.kind.as_str());
     if let Some(kind) = kinds.find(|kind| {
         [Autoscaling::KIND, Canary::KIND, JobSchedule::KIND, ServiceRevision::KIND].contains(kind)
     }) {
-        return Err(format!("an object of the kind {kind} is left"));
+        return Err(violation!("an object of the kind {kind} is left"));
     }
     for node in tables.all::<Node>() {
         let mut networks =
@@ -30,7 +31,7 @@ pub fn check(world: &World) -> Result<(), String> {
         if let Some(network) =
             networks.find(|network| network.spec.as_ref().is_none_or(|spec| !spec.ingress))
         {
-            return Err(format!(
+            return Err(violation!(
                 "{} still has an address in network {}",
                 hostname(node),
                 network.id
@@ -41,7 +42,7 @@ pub fn check(world: &World) -> Result<(), String> {
         .workers()
         .find(|(_, worker)| !(worker.node().tasks().is_empty() && worker.node().held().is_empty()))
     {
-        Some((machine, _)) => Err(format!("{} still has a task or a secret", machine.host.name)),
+        Some((machine, _)) => Err(violation!("{} still has a task or a secret", machine.host.name)),
         None => Ok(()),
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use skep_deployer::history::{History, is_unfinished};
-use skep_manager::node::Manager;
+use skep_node::node::Manager;
 use skep_objects::{
     labels,
     node::desired_role,
@@ -25,13 +25,14 @@ use super::{
     jobs::completed_slots,
     placement::{has_room, meets_constraints},
 };
+use crate::Violation;
 use crate::{
     operator::specs::{STACK, is_failing, is_of_stack},
     world::World,
 };
 
-pub fn check(world: &World) -> Result<(), String> {
-    let tables = world.committed().ok_or("there is no swarm")?;
+pub fn check(world: &World) -> Result<(), Violation> {
+    let tables = world.committed().ok_or_else(|| violation!("there is no swarm"))?;
     check_members(world, tables)?;
     let workers: Vec<&Node> = world
         .workers()
@@ -40,24 +41,26 @@ pub fn check(world: &World) -> Result<(), String> {
     for service in tables.all::<Service>() {
         let name = service.name().unwrap_or_default();
         check_service(tables, &workers, service)
-            .map_err(|what| format!("service {name}: {what}"))?;
+            .map_err(|what| violation!("service {name}: {what}"))?;
     }
     check_workers(world, tables)?;
     check_stack(tables)
 }
 
 /// Each machine is ready and has its role, and all managers are voters that have caught up.
-fn check_members(world: &World, tables: &skep_store::View) -> Result<(), String> {
-    let leader =
-        world.leader().and_then(|machine| machine.manager()).ok_or("there is no leader")?;
+fn check_members(world: &World, tables: &skep_store::View) -> Result<(), Violation> {
+    let leader = world
+        .leader()
+        .and_then(|machine| machine.manager())
+        .ok_or_else(|| violation!("there is no leader"))?;
     let status = leader.raft().status();
     let mut managers = 0;
     for machine in world.machines.iter().filter(|machine| !machine.is_lost) {
         let name = &machine.host.name;
         let node = machine.node_id().and_then(|id| tables.get_text::<Node>(&id));
-        let node = node.ok_or_else(|| format!("{name} is not in the swarm"))?;
+        let node = node.ok_or_else(|| violation!("{name} is not in the swarm"))?;
         if node.status.as_ref().is_none_or(|status| status.state() != State::Ready) {
-            return Err(format!("{name} is not ready"));
+            return Err(violation!("{name} is not ready"));
         }
         let is_manager = desired_role(node) == NodeRole::Manager;
         let is_voter = status.members.voters().any(|member| member.node_id == node.id);
@@ -66,7 +69,7 @@ fn check_members(world: &World, tables: &skep_store::View) -> Result<(), String>
             || manager.is_some() != is_manager
             || is_voter != is_manager
         {
-            return Err(format!("{name} has not become a {:?}", desired_role(node)));
+            return Err(violation!("{name} has not become a {:?}", desired_role(node)));
         }
         // A change of the members advances only the version of a store that gets it in a snapshot.
         let is_behind = |manager: Arc<Manager>| {
@@ -74,20 +77,20 @@ fn check_members(world: &World, tables: &skep_store::View) -> Result<(), String>
                 && manager.raft().status().applied_index < tables.version()
         };
         if manager.is_some_and(is_behind) {
-            return Err(format!("{name} has not caught up"));
+            return Err(violation!("{name} has not caught up"));
         }
         managers += usize::from(is_manager);
     }
     let (members, margin) = (status.members.members().count(), status.tolerated_failures());
     if members != managers || margin != Some((managers - 1) / 2) {
-        return Err(format!(
+        return Err(violation!(
             "{managers} managers run, and the leader counts {members} members and tolerates {margin:?} failures"
         ));
     }
     Ok(())
 }
 
-fn check_service(tables: &Tables, workers: &[&Node], service: &Service) -> Result<(), String> {
+fn check_service(tables: &Tables, workers: &[&Node], service: &Service) -> Result<(), Violation> {
     let tasks: Vec<&Task> = tables
         .all::<Task>()
         .map(|task| &**task)
@@ -112,7 +115,7 @@ fn check_service(tables: &Tables, workers: &[&Node], service: &Service) -> Resul
             _ => false,
         };
         if !is_settled && !is_failing(task.spec.as_deref()) {
-            return Err(describe_task(tables, task));
+            return Err(Violation::new(describe_task(tables, task)));
         }
     }
     let update = service.update_status.as_ref().map(|status| status.state());
@@ -122,7 +125,7 @@ fn check_service(tables: &Tables, workers: &[&Node], service: &Service) -> Resul
     let wanted: Vec<&Task> = tasks.iter().copied().filter(|task| is_wanted(task)).collect();
     if !may_be_mixed {
         if matches!(update, Some(UpdateState::Updating | UpdateState::RollbackStarted)) {
-            return Err("its update has not ended".to_owned());
+            return Err(violation!("its update has not ended"));
         }
         let is_moving = |task: &Task| {
             task.annotations.as_ref().is_some_and(|all| all.labels.contains_key(MOVE_LABEL))
@@ -131,7 +134,7 @@ fn check_service(tables: &Tables, workers: &[&Node], service: &Service) -> Resul
         if let Some(task) =
             wanted.iter().find(|task| !has_ended(task) && (is_outdated(task) || is_moving(task)))
         {
-            return Err(format!("{} is not replaced", describe_task(tables, task)));
+            return Err(violation!("{} is not replaced", describe_task(tables, task)));
         }
     }
     check_count(tables, service, workers, &wanted, waits_for_room)
@@ -143,7 +146,7 @@ fn check_count(
     workers: &[&Node],
     wanted: &[&Task],
     waits_for_room: bool,
-) -> Result<(), String> {
+) -> Result<(), Violation> {
     let alive = || wanted.iter().filter(|task| !has_ended(task));
     let (found, expected) = match mode(service) {
         Some(Mode::Replicated(replicated)) => (
@@ -165,7 +168,7 @@ fn check_count(
                 .rfind(|run| run.number > 0)
                 .map(|run| run.state())
             {
-                Some(JobRunState::Running) => return Err("its run has not ended".to_owned()),
+                Some(JobRunState::Running) => return Err(violation!("its run has not ended")),
                 None | Some(JobRunState::TimedOut) if labels::has(service, labels::CRON) => {
                     return Ok(());
                 }
@@ -173,19 +176,21 @@ fn check_count(
             }
             return match completed_slots(tables, service).len() as u64 {
                 count if count == job.total_completions => Ok(()),
-                count => Err(format!("{count} of {} tasks have completed", job.total_completions)),
+                count => {
+                    Err(violation!("{count} of {} tasks have completed", job.total_completions))
+                }
             };
         }
         _ => return Ok(()),
     };
     if found != expected || alive().count() != expected && !waits_for_room {
-        return Err(format!("{} tasks in {found} slots, for {expected}", alive().count()));
+        return Err(violation!("{} tasks in {found} slots, for {expected}", alive().count()));
     }
     Ok(())
 }
 
 /// Workers run what the store says.
-fn check_workers(world: &World, tables: &Tables) -> Result<(), String> {
+fn check_workers(world: &World, tables: &Tables) -> Result<(), Violation> {
     for (machine, worker) in world.workers() {
         let running =
             worker.node().tasks().into_iter().filter(|(_, state)| *state == TaskState::Running);
@@ -195,7 +200,7 @@ fn check_workers(world: &World, tables: &Tables) -> Result<(), String> {
             .filter(|task| task.node_id == worker.id() && state(task) == TaskState::Running);
         let stored: BTreeSet<String> = stored.map(|task| task.id.clone()).collect();
         if running != stored {
-            return Err(format!(
+            return Err(violation!(
                 "{} runs {running:?}, and the store says {stored:?}",
                 machine.host.name
             ));
@@ -205,11 +210,11 @@ fn check_workers(world: &World, tables: &Tables) -> Result<(), String> {
 }
 
 /// All deployments have ended, and if the last one is complete, the stack has its images.
-fn check_stack(tables: &Tables) -> Result<(), String> {
+fn check_stack(tables: &Tables) -> Result<(), Violation> {
     let history = History::read(tables, STACK)
-        .map_err(|error| format!("the stack's history cannot be read: {error:?}"))?;
+        .map_err(|error| violation!("the stack's history cannot be read: {error:?}"))?;
     if let Some(record) = history.records.iter().find(|record| is_unfinished(&record.deployment)) {
-        return Err(format!("deployment {} has not ended", record.deployment.number));
+        return Err(violation!("deployment {} has not ended", record.deployment.number));
     }
     let newest = history.records.first();
     let Some(newest) =
@@ -219,13 +224,13 @@ fn check_stack(tables: &Tables) -> Result<(), String> {
     };
     let number = newest.deployment.number;
     let content =
-        newest.content(tables).ok_or_else(|| format!("deployment {number} has no content"))?;
+        newest.content(tables).ok_or_else(|| violation!("deployment {number} has no content"))?;
     let specs = content.services.iter().filter_map(|service| service.spec.as_ref());
     let deployed: BTreeSet<&str> = specs.map(|spec| image(spec.task.as_deref())).collect();
     let services = tables.all::<Service>().filter(|service| is_of_stack(service));
     let found: BTreeSet<&str> = services.map(|service| image(task_spec(service))).collect();
     if found != deployed {
-        return Err(format!(
+        return Err(violation!(
             "deployment {number} of {deployed:?} is complete, and the stack has {found:?}"
         ));
     }

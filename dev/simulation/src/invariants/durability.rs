@@ -4,40 +4,41 @@ use skep_proto::swarmkit::{Config, Node, Service, Task};
 use skep_store::Object;
 
 use super::change::Change;
+use crate::Violation;
 use crate::{operator::ledger::Ledger, world::World};
 
 /// The state only moves forward: what a manager has applied is never replaced by an older version.
-pub fn check_change(change: &Change) -> Result<(), String> {
+pub fn check_change(change: &Change) -> Result<(), Violation> {
     check_versions::<Node>(change)?;
     check_versions::<Service>(change)?;
     check_versions::<Task>(change)
 }
 
-fn check_versions<T: Object>(change: &Change) -> Result<(), String> {
+fn check_versions<T: Object>(change: &Change) -> Result<(), Violation> {
     let version =
         |object: &T| object.meta().and_then(|meta| meta.version).unwrap_or_default().index;
     for (old, new) in change.of::<T>().filter_map(|(old, new)| old.zip(new)) {
         let (id, was, is) = (new.id(), version(old), version(new));
         if is < was {
-            return Err(format!("{} {id} went back from version {was} to {is}", T::KIND));
+            return Err(violation!("{} {id} went back from version {was} to {is}", T::KIND));
         }
     }
     Ok(())
 }
 
-pub fn check(world: &World, ledger: &Ledger) -> Result<(), String> {
-    let tables = world.committed().ok_or("there is no state")?;
+pub fn check(world: &World, ledger: &Ledger) -> Result<(), Violation> {
+    let tables = world.committed().ok_or_else(|| violation!("there is no state"))?;
     let has_service = |id: &&String| tables.get_text::<Service>(id).is_some();
     if let Some(id) = ledger.configs.iter().find(|id| tables.get_text::<Config>(id).is_none()) {
-        return Err(format!("config {id} was created and is gone"));
+        return Err(violation!("config {id} was created and is gone"));
     }
     if let Some(id) =
         ledger.services.difference(&ledger.unwanted_services).find(|id| !has_service(id))
     {
-        return Err(format!("service {id} was created and is gone"));
+        return Err(violation!("service {id} was created and is gone"));
     }
     match ledger.removed_services.iter().find(has_service) {
-        Some(id) => Err(format!("service {id} was removed and is there")),
+        Some(id) => Err(violation!("service {id} was removed and is there")),
         None => Ok(()),
     }
 }

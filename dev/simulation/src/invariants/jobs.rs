@@ -10,8 +10,9 @@ use skep_proto::swarmkit::{Service, Task, TaskState, service_spec::Mode};
 use skep_store::{Object as _, Tables};
 
 use super::change::{Change, describe_task, mode, state};
+use crate::Violation;
 
-pub fn check(change: &Change) -> Result<(), String> {
+pub fn check(change: &Change) -> Result<(), Violation> {
     for service in change.new.all::<Service>() {
         let Some(Mode::ReplicatedJob(job)) = mode(service) else { continue };
         let done = completed_slots(change.new, service);
@@ -20,7 +21,7 @@ pub fn check(change: &Change) -> Result<(), String> {
         let (active, completed) = (active.count() as u64, done.len() as u64);
         if active > job.max_concurrent || completed + active > job.total_completions {
             let name = service.name().unwrap_or_default();
-            return Err(format!(
+            return Err(violation!(
                 "{name} has {completed} completed and {active} active tasks, with {job:?}"
             ));
         }
@@ -33,7 +34,7 @@ pub fn check(change: &Change) -> Result<(), String> {
             .filter(is_started)
             .find(|task| done_before.contains(&task.slot))
         {
-            return Err(format!("{} repeats a completion", describe_task(change.new, task)));
+            return Err(violation!("{} repeats a completion", describe_task(change.new, task)));
         }
     }
     Ok(())

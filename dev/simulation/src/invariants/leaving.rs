@@ -7,6 +7,7 @@ use skep_objects::{labels, node::is_lost, task::is_wanted};
 use skep_proto::swarmkit::{Node, Service, Task, TaskState};
 
 use super::change::{Change, describe_task, state};
+use crate::Violation;
 use crate::operator::specs::{DRAIN_DELAY, is_failing};
 
 /// A commit is seen at the end of its step.
@@ -18,7 +19,7 @@ pub struct Leaving {
 }
 
 impl Leaving {
-    pub fn check(&mut self, change: &Change) -> Result<(), String> {
+    pub fn check(&mut self, change: &Change) -> Result<(), Violation> {
         for (old, new) in change.of::<Task>() {
             let Some(task) = old.filter(|old| state(old) == TaskState::Running) else { continue };
             let has_delay = change
@@ -43,7 +44,7 @@ impl Leaving {
             if let Some(since) = self.since.get(&task.id).filter(|_| has_stopped)
                 && change.world.now() + TOLERANCE < *since + DRAIN_DELAY
             {
-                return Err(format!(
+                return Err(violation!(
                     "{} has stopped after {:?}",
                     describe_task(change.new, task),
                     change.world.now() - *since

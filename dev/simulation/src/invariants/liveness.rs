@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 use skep_proto::swarmkit::{Node, node_status::State};
 
 use super::change::Change;
+use crate::Violation;
 use crate::world::{HostId, World};
 
 /// How long after a fault a worker may be declared down: its TCP timeout, its backoff, and the leader's grace.
@@ -46,7 +47,7 @@ impl Liveness {
         }
     }
 
-    pub fn check(&self, change: &Change) -> Result<(), String> {
+    pub fn check(&self, change: &Change) -> Result<(), Violation> {
         let is_down =
             |node: &Node| node.status.as_ref().is_some_and(|status| status.state() == State::Down);
         for (machine, worker) in change.world.workers() {
@@ -55,7 +56,7 @@ impl Liveness {
             });
             let last_fault = self.last_fault.get(&machine.host.id);
             if is && !was && last_fault.is_none_or(|at| change.world.now() > *at + RECOVERY_TIME) {
-                return Err(format!("{} is declared down although it runs", machine.host.name));
+                return Err(violation!("{} is declared down although it runs", machine.host.name));
             }
         }
         Ok(())

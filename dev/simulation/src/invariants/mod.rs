@@ -48,8 +48,8 @@ pub struct Invariants {
     ledger: Arc<Mutex<Ledger>>,
 }
 
-fn named(name: &str, result: Result<(), String>) -> Result<(), Violation> {
-    result.map_err(|what| format!("{name}: {what}"))
+fn named(name: &str, result: Result<(), Violation>) -> Result<(), Violation> {
+    result.map_err(|what| violation!("{name}: {what}"))
 }
 
 impl Invariants {

@@ -8,12 +8,13 @@ use super::{
     addresses::ports,
     change::{Change, describe_task, state},
 };
+use crate::Violation;
 use crate::{
     operator::specs::{AVOIDED_ZONE, ZONE_LABEL},
     world::worker::MEMORY_BYTES,
 };
 
-pub fn check(change: &Change) -> Result<(), String> {
+pub fn check(change: &Change) -> Result<(), Violation> {
     for (old, new) in change.of::<Task>() {
         let was_assigned = old.is_some_and(|old| state(old) >= TaskState::Assigned);
         let Some(task) = new.filter(|new| is_on_worker(new) && !was_assigned) else { continue };
@@ -21,7 +22,10 @@ pub fn check(change: &Change) -> Result<(), String> {
             tables.get_text::<Node>(&task.node_id).is_some_and(|node| meets_constraints(node, task))
         };
         if !suits(change.old) && !suits(change.new) {
-            return Err(format!("{} is against its constraint", describe_task(change.new, task)));
+            return Err(violation!(
+                "{} is against its constraint",
+                describe_task(change.new, task)
+            ));
         }
         if tasks_on(change.new, &task.node_id)
             .filter(|task| is_wanted(task))
@@ -29,7 +33,7 @@ pub fn check(change: &Change) -> Result<(), String> {
             .sum::<i64>()
             > MEMORY_BYTES
         {
-            return Err(format!(
+            return Err(violation!(
                 "{} reserves more than the node has left",
                 describe_task(change.new, task)
             ));

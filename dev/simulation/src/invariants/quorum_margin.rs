@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use crate::Violation;
 use crate::world::{HostId, Machine, World};
 
 /// The time to notice a member that does not answer: two of SwarmKit's election timeouts.
@@ -19,7 +20,7 @@ pub struct QuorumMargin {
 }
 
 impl QuorumMargin {
-    pub fn check(&mut self, world: &World) -> Result<(), String> {
+    pub fn check(&mut self, world: &World) -> Result<(), Violation> {
         if world.now() < self.next_check {
             return Ok(());
         }
@@ -53,7 +54,7 @@ impl QuorumMargin {
             let voters = status.members.voters().count();
             if claimed > useful.saturating_sub(voters / 2 + 1) {
                 let name = &leader.host.name;
-                return Err(format!(
+                return Err(violation!(
                     "{name} claims to tolerate {claimed} failures, but only {useful} of {voters} voters work"
                 ));
             }

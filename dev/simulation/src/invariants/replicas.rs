@@ -3,10 +3,11 @@
 use skep_proto::swarmkit::{Cluster, Config, Network, Node, Resource, Secret, Service, Task};
 use skep_store::{Object, Tables};
 
+use crate::Violation;
 use crate::world::World;
 
-pub fn check(world: &World) -> Result<(), String> {
-    let newest = world.committed().ok_or("there is no state")?;
+pub fn check(world: &World) -> Result<(), Violation> {
+    let newest = world.committed().ok_or_else(|| violation!("there is no state"))?;
     let comparisons = [
         same::<Cluster>,
         same::<Config>,
@@ -22,7 +23,7 @@ pub fn check(world: &World) -> Result<(), String> {
         if let Some(view) = view.filter(|view| view.version() == newest.version()) {
             let compared = comparisons.iter().try_for_each(|same| same(&view, newest));
             compared.map_err(|kind| {
-                format!("{} has another {kind} table than another manager", machine.host.name)
+                violation!("{} has another {kind} table than another manager", machine.host.name)
             })?;
         }
     }

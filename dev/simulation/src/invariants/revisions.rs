@@ -8,8 +8,9 @@ use skep_resources::revision::list;
 use skep_store::Object as _;
 
 use super::change::{Change, task_spec};
+use crate::Violation;
 
-pub fn check(change: &Change) -> Result<(), String> {
+pub fn check(change: &Change) -> Result<(), Violation> {
     for (old, new) in change.of::<Service>().filter_map(|(old, new)| old.zip(new)) {
         let (before, after) = (list(change.old, &new.id), list(change.new, &new.id));
         let last_worked =
@@ -31,7 +32,7 @@ pub fn check(change: &Change) -> Result<(), String> {
         } else {
             continue;
         };
-        return Err(format!("{}: {wrong}", new.name().unwrap_or_default()));
+        return Err(violation!("{}: {wrong}", new.name().unwrap_or_default()));
     }
     Ok(())
 }

@@ -10,6 +10,7 @@ use skep_proto::{
 use skep_resources::{decode, job_schedule};
 
 use super::change::{Change, describe_task};
+use crate::Violation;
 use crate::operator::specs::CRON_SECONDS;
 
 #[derive(Default)]
@@ -19,12 +20,12 @@ pub struct Schedules {
 }
 
 impl Schedules {
-    pub fn check(&mut self, change: &Change) -> Result<(), String> {
+    pub fn check(&mut self, change: &Change) -> Result<(), Violation> {
         for record in
             change.of::<Resource>().filter_map(|(_, new)| decode::<JobSchedule>(new?).ok())
         {
             self.check_record(&record)
-                .map_err(|wrong| format!("job {}: {wrong}", record.service_id))?;
+                .map_err(|wrong| violation!("job {}: {wrong}", record.service_id))?;
         }
         for task in change.of::<Task>().filter_map(|(old, new)| new.filter(|_| old.is_none())) {
             let service = change.new.get_text::<Service>(&task.service_id);
@@ -32,14 +33,17 @@ impl Schedules {
                 let runs = job_schedule::get(change.new, &task.service_id).runs;
                 let iteration = task.job_iteration.unwrap_or_default().index;
                 if !runs.iter().any(|run| run.iteration == iteration && run.number > 0) {
-                    return Err(format!("{} belongs to no run", describe_task(change.new, task)));
+                    return Err(violation!(
+                        "{} belongs to no run",
+                        describe_task(change.new, task)
+                    ));
                 }
             }
         }
         Ok(())
     }
 
-    fn check_record(&mut self, record: &JobSchedule) -> Result<(), String> {
+    fn check_record(&mut self, record: &JobSchedule) -> Result<(), Violation> {
         // The first record that is seen may come from a backup, with a history that was shortened.
         let is_known = self.handled.contains_key(&record.service_id);
         for run in &record.runs {
@@ -50,10 +54,12 @@ impl Schedules {
             if run.number > *number
                 && (first <= *until || run.started_at.unwrap_or_default().seconds < first)
             {
-                return Err(format!("run {} starts for {first} again or early", run.number));
+                return Err(violation!("run {} starts for {first} again or early", run.number));
             }
             if is_known && first > *until + CRON_SECONDS {
-                return Err(format!("the due times between {until} and {first} are not recorded"));
+                return Err(violation!(
+                    "the due times between {until} and {first} are not recorded"
+                ));
             }
             (*until, *number) = (last.max(*until), run.number.max(*number));
         }

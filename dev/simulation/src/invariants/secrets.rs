@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use skep_proto::swarmkit::Task;
 
 use super::change::{Change, container};
+use crate::Violation;
 use crate::world::World;
 
 #[derive(Default)]
@@ -25,13 +26,13 @@ impl Secrets {
         }
     }
 
-    pub fn check(&self, world: &World) -> Result<(), String> {
+    pub fn check(&self, world: &World) -> Result<(), Violation> {
         for (machine, worker) in world.workers() {
             for secret in worker.node().held() {
                 let uses =
                     |id: &str| self.of_task.get(id).is_none_or(|secrets| secrets.contains(&secret));
                 if !worker.node().tasks().iter().any(|(task, _)| uses(task.id.as_str())) {
-                    return Err(format!(
+                    return Err(violation!(
                         "{} has secret {secret}, which none of its tasks uses",
                         machine.host.name
                     ));

@@ -8,6 +8,7 @@ use skep_objects::{node::is_lost, task::is_wanted};
 use skep_proto::swarmkit::{Node, Service, Task, TaskState, update_config::UpdateOrder};
 
 use super::change::{Change, state, task_name};
+use crate::Violation;
 
 #[derive(Default)]
 pub struct Slots {
@@ -16,7 +17,7 @@ pub struct Slots {
 }
 
 impl Slots {
-    pub fn check(&mut self, change: &Change) -> Result<(), String> {
+    pub fn check(&mut self, change: &Change) -> Result<(), Violation> {
         let mut slots: BTreeMap<(&str, u64, &str), Vec<&Task>> = BTreeMap::new();
         for task in change.new.all::<Task>().filter(|task| !task.node_id.is_empty()) {
             if change.new.get_text::<Node>(&task.node_id).is_none_or(|node| is_lost(node)) {
@@ -41,7 +42,7 @@ impl Slots {
                     .iter()
                     .map(|task| format!("{} (desired {:?})", task_name(task), task.desired_state()))
                     .collect();
-                return Err(format!(
+                return Err(violation!(
                     "{} run at once, with {:?}",
                     names.join(" and "),
                     update.order()

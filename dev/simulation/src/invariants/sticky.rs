@@ -7,6 +7,7 @@ use skep_objects::{labels, names, service::starts_first};
 use skep_proto::swarmkit::{Service, Task, TaskState};
 
 use super::change::{Change, describe_task, state};
+use crate::Violation;
 use crate::operator::ledger::Ledger;
 
 #[derive(Default)]
@@ -16,7 +17,7 @@ pub struct Sticky {
 }
 
 impl Sticky {
-    pub fn check(&mut self, change: &Change, ledger: &Ledger) -> Result<(), String> {
+    pub fn check(&mut self, change: &Change, ledger: &Ledger) -> Result<(), Violation> {
         for (old, new) in change.of::<Task>() {
             let Some(task) = new.filter(|task| !task.node_id.is_empty()) else { continue };
             let Some(service) = change.new.get_text::<Service>(&task.service_id) else { continue };
@@ -31,7 +32,7 @@ impl Sticky {
                     .is_some_and(|former| former != task.node_id)
                 && !ledger.released.contains(&slot)
             {
-                return Err(format!("{} has left its data", describe_task(change.new, task)));
+                return Err(violation!("{} has left its data", describe_task(change.new, task)));
             }
             let writes = |other: &Task| {
                 (&other.service_id, other.slot, &other.node_id)
@@ -42,7 +43,7 @@ impl Sticky {
             if !service.spec.as_ref().is_some_and(starts_first)
                 && change.new.all::<Task>().filter(|other| writes(other)).count() > 1
             {
-                return Err(format!("{} is the second writer", describe_task(change.new, task)));
+                return Err(violation!("{} is the second writer", describe_task(change.new, task)));
             }
         }
         Ok(())

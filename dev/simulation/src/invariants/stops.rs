@@ -16,9 +16,10 @@ use super::{
     jobs::completed_slots,
     placement::meets_constraints,
 };
+use crate::Violation;
 use crate::operator::specs::is_failing;
 
-pub fn check(change: &Change) -> Result<(), String> {
+pub fn check(change: &Change) -> Result<(), Violation> {
     for (old, new) in change.of::<Task>() {
         let has_started =
             |task: &&Task| (TaskState::Starting..=TaskState::Running).contains(&state(task));
@@ -34,7 +35,10 @@ pub fn check(change: &Change) -> Result<(), String> {
             && !may_have_been_down(change, task)
             && ![change.old, change.new].iter().any(|tables| has_reason(tables, change.old, task))
         {
-            return Err(format!("{} is stopped without a reason", describe_task(change.new, task)));
+            return Err(violation!(
+                "{} is stopped without a reason",
+                describe_task(change.new, task)
+            ));
         }
     }
     Ok(())

@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rand::{rngs::StdRng, seq::IteratorRandom as _};
-use skep_manager::{
+use skep_node::{
     daemon::{InitOptions, JoinOptions, RestoreRequest, State},
     node::{NewClusterOptions, RestorePlan},
 };

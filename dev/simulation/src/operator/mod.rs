@@ -23,6 +23,7 @@ use self::{
     ledger::Ledger,
     members::Members,
 };
+use crate::Violation;
 use crate::{Plan, plan::interval, world::World};
 
 /// Interval between two rounds of the work that does not depend on chance.
@@ -147,12 +148,12 @@ impl Operator {
     }
 
     /// An error while there is work left.
-    pub fn has_finished(&self, world: &World) -> Result<(), String> {
+    pub fn has_finished(&self, world: &World) -> Result<(), Violation> {
         let is_calling =
             self.round.iter().chain(&self.random_calls).any(|call| !call.is_finished());
         match self.routine_calls(world, &mut self.rng.clone()).first() {
-            Some(call) => Err(format!("the operator still tries to {call}")),
-            None if is_calling => Err("the operator waits for an answer".to_owned()),
+            Some(call) => Err(violation!("the operator still tries to {call}")),
+            None if is_calling => Err(violation!("the operator waits for an answer")),
             None => Ok(()),
         }
     }

@@ -2,12 +2,11 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use skep_manager::{
-    config::Config,
-    control_socket,
+use skep_node::control_socket;
+use skep_node::{
+    config::{Config, MANAGER_PORT},
     daemon::{Daemon, State},
     node::{Manager, Node},
-    options::MANAGER_PORT,
 };
 use skep_proto::swarmkit::node_spec::Availability;
 use tokio::task::JoinHandle;

@@ -15,7 +15,7 @@ use std::{fs, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use skep_agent::fleet::Worker;
-use skep_manager::{daemon::State, node::Manager};
+use skep_node::{daemon::State, node::Manager};
 use skep_store::View;
 
 pub use self::host::Host;
@@ -175,12 +175,15 @@ impl World {
         timeline::set_now(end);
         self.is_busy = self.network.lock().deliver(end);
         if let Some(panic) = timeline::take_panic() {
-            return Err(format!("no_panic: {panic}"));
+            return Err(violation!("no_panic: {panic}"));
         }
         for machine in &self.machines {
             match machine.daemon().map(|process| process.daemon.state()) {
                 Some(State::Failed(error)) => {
-                    return Err(format!("no_failure: {} has stopped: {error}", machine.host.name));
+                    return Err(violation!(
+                        "no_failure: {} has stopped: {error}",
+                        machine.host.name
+                    ));
                 }
                 Some(State::Active(node)) => {
                     let view = node.manager().map(|manager| manager.view());

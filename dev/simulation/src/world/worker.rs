@@ -33,7 +33,7 @@ impl WorkerProcess {
         &self,
         host: &Host,
         token: JoinToken,
-    ) -> impl Future<Output = Result<(), String>> + use<> {
+    ) -> impl Future<Output = anyhow::Result<()>> + use<> {
         let options = FleetOptions {
             hostname: format!("{}.", host.name),
             seed: rand::random(),
@@ -44,13 +44,13 @@ impl WorkerProcess {
         let (WorkerProcess { fleet, load }, gossip) =
             (self.clone(), (ip(host.id), GOSSIP_PORT).into());
         async move {
-            let joined = Fleet::join(options, 1).await.map_err(|error| error.to_string())?;
+            let joined = Fleet::join(options, 1).await?;
             if let Some((load, worker)) = load.zip(joined.workers().first()) {
                 tokio::spawn(load.report(worker));
             }
             let _ = fleet.set(joined);
             // The leader probes this port of a silent engine.
-            let gossip = Listener::bind(gossip).await.map_err(|error| error.to_string())?;
+            let gossip = Listener::bind(gossip).await?;
             tokio::spawn(async move { while gossip.accept().await.is_ok() {} });
             Ok(())
         }

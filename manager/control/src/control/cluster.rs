@@ -9,7 +9,7 @@ use skep_proto::swarmkit::{
 use skep_resources::settings;
 use skep_store::StoreError;
 
-use crate::leader::raft_timing::ticks_fast;
+use crate::raft_timing::ticks_fast;
 
 use super::{
     CaChangeError, ControlService, at_version,

@@ -67,17 +67,17 @@ pub enum ControlError {
 
 impl ControlError {
     /// An InvalidArgument with the text.
-    pub(crate) fn argument(text: impl Into<String>) -> ControlError {
+    pub fn argument(text: impl Into<String>) -> ControlError {
         ControlError::Invalid(Invalid::Argument(text.into()))
     }
 
     /// An Unimplemented with the text.
-    pub(crate) fn unsupported(text: impl Into<String>) -> ControlError {
+    pub fn unsupported(text: impl Into<String>) -> ControlError {
         ControlError::Invalid(Invalid::Unsupported(text.into()))
     }
 
     /// There is no object of the kind with this id or name.
-    pub(crate) fn not_found(kind: Kind, key: &str) -> ControlError {
+    pub fn not_found(kind: Kind, key: &str) -> ControlError {
         let key = if key.len() <= 64 && key.bytes().all(|b| b.is_ascii_graphic()) {
             key.to_owned()
         } else {

@@ -12,15 +12,15 @@ mod cluster;
 pub mod errors;
 mod extension;
 mod filters;
-pub(crate) mod network;
+pub mod network;
 mod network_status;
 mod node;
 mod pages;
-pub(crate) mod payload;
-pub(crate) mod redact;
+pub mod payload;
+pub mod redact;
 mod resource;
 mod rpc;
-pub(crate) mod service;
+pub mod service;
 mod task;
 #[cfg(test)]
 mod tests;
@@ -42,11 +42,11 @@ use tonic::{Request, Response, Status};
 
 pub use ca_change::{CaChange, CaChangeError};
 use errors::ControlError;
-pub(crate) use service::{prospective, status as service_status};
+pub use service::{prospective, status as service_status};
 
 use crate::{
+    origin::{Author, Origin},
     query::QueryPool,
-    request_path::{Author, Origin},
 };
 
 /// Maximum concurrent queries that visit many objects, as in the other services.
@@ -160,10 +160,7 @@ impl ControlService {
 }
 
 /// The object with this id, which the request must name.
-pub(crate) fn wanted<'a, T: Object>(
-    tables: &'a Tables,
-    id: &str,
-) -> Result<&'a Arc<T>, ControlError> {
+pub fn wanted<'a, T: Object>(tables: &'a Tables, id: &str) -> Result<&'a Arc<T>, ControlError> {
     if id.is_empty() {
         return Err(ControlError::argument(format!("the id of the {} must be provided", T::KIND)));
     }
@@ -171,7 +168,7 @@ pub(crate) fn wanted<'a, T: Object>(
 }
 
 /// The typed id of an object that must be there.
-pub(crate) fn stored<T: Object>(tables: &Tables, id: &str) -> Result<T::Id, ControlError> {
+pub fn stored<T: Object>(tables: &Tables, id: &str) -> Result<T::Id, ControlError> {
     let found = tables.get_text::<T>(id).and_then(|object| object.id().parse::<Id>().ok());
     found.map(T::Id::from).ok_or_else(|| ControlError::not_found(T::KIND, id))
 }

@@ -88,7 +88,7 @@ pub(super) async fn create(
 }
 
 /// Validates a spec, and returns the network to store.
-pub(crate) fn new(id: String, spec: &Option<NetworkSpec>) -> Result<Network, ControlError> {
+pub fn new(id: String, spec: &Option<NetworkSpec>) -> Result<Network, ControlError> {
     let spec = validate::network_spec(spec)?;
     let mut network = Network { id, spec: Some(spec.clone()), ..Default::default() };
     let annotations = network.spec.as_mut().and_then(|spec| spec.annotations.as_mut());
@@ -99,7 +99,7 @@ pub(crate) fn new(id: String, spec: &Option<NetworkSpec>) -> Result<Network, Con
 }
 
 /// Checks a new network against the existing ones.
-pub(crate) fn fits(tables: &Tables, network: &Network) -> Result<(), ControlError> {
+pub fn fits(tables: &Tables, network: &Network) -> Result<(), ControlError> {
     let is_ingress = network.spec.as_ref().is_some_and(|spec| spec.ingress);
     if let (true, Some(present)) = (is_ingress, ingress(tables)) {
         return Err(ControlError::Exists { what: format!("the ingress network ({})", present.id) });
@@ -118,7 +118,7 @@ pub(super) async fn remove(
 }
 
 /// Removes the network with this ID, or without an ID the one with this name.
-pub(crate) fn delete(tx: &mut Tx, id: &str, name: &str) -> Result<(), ControlError> {
+pub fn delete(tx: &mut Tx, id: &str, name: &str) -> Result<(), ControlError> {
     let network = find(tx, id, name)?;
     let id: NetworkId = id_of(&**network)?;
     removable(tx, network, id)?;

@@ -17,7 +17,7 @@ use super::{
 };
 
 /// What differs between secrets and configs.
-pub(crate) trait Payload: Object {
+pub trait Payload: Object {
     type Spec: Clone;
 
     /// An object with a valid spec.
@@ -117,12 +117,12 @@ impl Payload for Config {
 
 /// Validates a spec and returns the object for [`Tx::create`], which checks that the name is free. It needs no
 /// transaction, so that parsing a large template does not delay other writes.
-pub(crate) fn new<T: Payload>(id: String, spec: &Option<T::Spec>) -> Result<T, ControlError> {
+pub fn new<T: Payload>(id: String, spec: &Option<T::Spec>) -> Result<T, ControlError> {
     Ok(T::validated(id, spec)?)
 }
 
 /// Replaces the labels of an object. The name in `spec` must be unchanged; data and drivers must be unchanged or omitted.
-pub(crate) fn update_labels<T: Payload>(
+pub fn update_labels<T: Payload>(
     tx: &mut Tx,
     id: &str,
     version: Option<Version>,
@@ -140,7 +140,7 @@ pub(crate) fn update_labels<T: Payload>(
 }
 
 /// Removes an object that no service or task uses.
-pub(crate) fn remove<T: Payload>(tx: &mut Tx, id: &str) -> Result<(), ControlError> {
+pub fn remove<T: Payload>(tx: &mut Tx, id: &str) -> Result<(), ControlError> {
     let object = wanted::<T>(tx, id)?;
     let id = id_of(&**object)?;
     if let Some(users) = usage::following(tx, T::references(id)) {

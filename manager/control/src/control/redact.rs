@@ -7,7 +7,7 @@ use skep_proto::swarmkit::{
 };
 
 /// A secret without its data.
-pub(crate) fn secret(mut secret: Secret) -> Secret {
+pub fn secret(mut secret: Secret) -> Secret {
     if let Some(spec) = &mut secret.spec {
         spec.data = Bytes::new();
     }
@@ -15,13 +15,13 @@ pub(crate) fn secret(mut secret: Secret) -> Secret {
 }
 
 /// A resource without its payload, if that has keys or the digests of credentials.
-pub(crate) fn resource(mut resource: Resource) -> Resource {
+pub fn resource(mut resource: Resource) -> Resource {
     resource.payload.take_if(|_| skep_resources::users::is_confidential(&resource.kind));
     resource
 }
 
 /// A cluster built anew from what is public, so that a field that is added one day does not leak. Defaults are filled in.
-pub(crate) fn cluster(cluster: &Cluster) -> Cluster {
+pub fn cluster(cluster: &Cluster) -> Cluster {
     let or = |value: u32, default: u32| if value == 0 { default } else { value };
     let pools = &cluster.default_address_pool;
     Cluster {

@@ -24,9 +24,9 @@ use tokio::sync::watch;
 use tonic::transport::Channel;
 
 use self::answer::Answerer;
-use crate::{
+use crate::local_engine::EngineConfig;
+use skep_node::{
     daemon::{Daemon, State},
-    local_engine::EngineConfig,
     node::Node,
 };
 

@@ -12,11 +12,12 @@ use skep_proto::skep::{GetStatusResponse, PairRequest};
 use tracing::info;
 
 use super::{
-    EngineConfig, EngineJoinOptions, Problem, join, pair,
+    EngineConfig, Problem, join, pair,
     step::{self, EngineInfo, Step},
     unit,
 };
-use crate::{
+use skep_node::engine::EngineJoinOptions;
+use skep_node::{
     daemon::{Daemon, State},
     node::{Node, NodeFiles},
 };

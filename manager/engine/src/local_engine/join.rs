@@ -12,18 +12,18 @@ use skep_docker::{
     machines,
     server::engine::{self, Engine},
 };
+use skep_node::engine::EngineJoinOptions;
 use skep_proto::{
     skep::GetStatusResponse,
     swarmkit::{NodeSpec, node_spec::Availability},
 };
 use tokio::{net::TcpStream, time::timeout};
-use zeroize::Zeroizing;
 
 use super::Problem;
-use crate::{
+use skep_node::{
+    config::MANAGER_PORT,
     daemon::Daemon,
     node::{FALLBACK_PORT, Node},
-    options::MANAGER_PORT,
     request_path::RequestPath,
 };
 
@@ -31,44 +31,6 @@ use crate::{
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for an engine to join: it stops waiting for a manager after 20 s.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(25);
-
-/// The options of `swarm init` or `swarm join` that apply to the engine.
-#[derive(Clone, Default)]
-pub struct EngineJoinOptions {
-    /// The availability of the engine's node.
-    pub availability: Availability,
-    /// Address or interface for the traffic of overlay networks.
-    pub data_path_addr: String,
-    /// The token that the daemon joined with, if that made it a worker.
-    pub token: Zeroizing<String>,
-}
-
-impl EngineJoinOptions {
-    /// Refuses what the engine would refuse only after the daemon has entered the swarm.
-    pub fn check(&self) -> Result<(), String> {
-        let addr = &self.data_path_addr;
-        let is_interface =
-            || if_addrs::get_if_addrs().is_ok_and(|all| all.iter().any(|own| own.name == *addr));
-        if addr.is_empty()
-            || addr.parse().is_ok_and(|ip: IpAddr| !ip.is_unspecified())
-            || is_interface()
-        {
-            return Ok(());
-        }
-        Err(format!(
-            "data path address {addr:?}: name an IP address without a port, or an interface of this machine"
-        ))
-    }
-
-    /// Replaces the availability active by pause. Returns whether it did.
-    pub(super) fn pause_if_active(&mut self) -> bool {
-        let is_active = self.availability == Availability::Active;
-        if is_active {
-            self.availability = Availability::Pause;
-        }
-        is_active
-    }
-}
 
 /// `docker swarm join`, with the worker's token.
 pub async fn join(

@@ -1,7 +1,7 @@
 //! The Docker Engine of this machine: it follows the daemon into its swarm and out of it, and is paired with it.
 //!
 //! Nothing is stored here. Each pass (`follower`) compares what the two report, so it does not matter which of them was
-//! restarted, started late or was reset. An engine in another swarm is left alone. The leader's side is [`crate::pairing`].
+//! restarted, started late or was reset. An engine in another swarm is left alone. The leader's side is [`skep_services::pairing`].
 
 mod follower;
 mod join;
@@ -11,16 +11,13 @@ mod stale_vxlan;
 mod step;
 pub(crate) mod unit;
 
-use std::{
-    fmt,
-    path::PathBuf,
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
+use async_trait::async_trait;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use skep_docker::server::engine::Engine;
+use skep_node::engine::{EngineJoinOptions, LocalEngine};
 use skep_proto::skep::{ContainerAccess, GetStatusResponse};
 use tokio::{
     sync::watch,
@@ -29,13 +26,10 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+pub use self::pair::send as pair;
 use self::{follower::Follower, problem::Problem};
-pub use self::{join::EngineJoinOptions, pair::send as pair};
-use crate::{
-    containers,
-    daemon::{Daemon, State},
-    socket_mounts::SocketMounts,
-};
+use crate::containers;
+use skep_node::daemon::{Daemon, State};
 
 /// Interval for noticing that an engine was reset or joined another swarm.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
@@ -61,44 +55,21 @@ pub struct EngineConfig {
     pub access: ContainerAccess,
 }
 
-/// Access to the loops that work with the engine, if the daemon has one. Cheap to clone.
-#[derive(Clone, Default)]
-pub struct EngineHandle {
-    paired: Arc<OnceLock<LocalEngine>>,
-    /// Reports on the containers that mount a Docker socket.
-    pub socket_mounts: SocketMounts,
-}
-
-impl EngineHandle {
-    /// The engine that [`start`] was given.
-    pub fn get(&self) -> Option<&LocalEngine> {
-        self.paired.get()
-    }
-}
-
-impl fmt::Debug for EngineHandle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.get().map(|engine| &engine.config).fmt(f)
-    }
-}
-
 /// Gives the daemon its engine, if it has one. The returned future keeps the two paired, and the node linked to its managers, until `shutdown`.
 pub fn start(
     config: Option<EngineConfig>,
     daemon: Daemon,
     shutdown: CancellationToken,
 ) -> BoxFuture<'static, ()> {
-    if let Some(config) = config {
-        daemon.config().engine.paired.get_or_init(|| LocalEngine::new(config));
+    let engine = config.map(|config| Arc::new(PairedEngine::new(config)));
+    if let Some(engine) = &engine {
+        daemon.config().engine.set(engine.clone());
     }
     Box::pin(async move {
-        match daemon.engine() {
+        match engine {
             Some(engine) => {
                 let both = async {
-                    tokio::join!(
-                        engine.run(&daemon),
-                        containers::node::run(&daemon, &engine.config)
-                    )
+                    tokio::join!(engine.run(&daemon), containers::run(&daemon, &engine.config))
                 };
                 let cleanup = stale_vxlan::run(|| engine.outcome.borrow().node_id.is_some());
                 tokio::select! {
@@ -122,7 +93,7 @@ struct Outcome {
 }
 
 /// Keeps one engine paired.
-pub struct LocalEngine {
+struct PairedEngine {
     config: EngineConfig,
     options: Mutex<EngineJoinOptions>,
     /// Counts the requests for a pass.
@@ -130,10 +101,10 @@ pub struct LocalEngine {
     outcome: watch::Sender<Outcome>,
 }
 
-impl LocalEngine {
-    fn new(config: EngineConfig) -> LocalEngine {
+impl PairedEngine {
+    fn new(config: EngineConfig) -> PairedEngine {
         let (options, requests, outcome) = Default::default();
-        LocalEngine { config, options, requests, outcome }
+        PairedEngine { config, options, requests, outcome }
     }
 
     /// Makes the engine follow the daemon. Returns when the daemon has ended; safe to drop.
@@ -166,9 +137,17 @@ impl LocalEngine {
             }
         }
     }
+}
 
-    /// Whether the engine was found automatically and is in a swarm. A second swarm beside it is then a mistake.
-    pub async fn rules_out_init(&self) -> bool {
+impl fmt::Debug for PairedEngine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.config.fmt(f)
+    }
+}
+
+#[async_trait]
+impl LocalEngine for PairedEngine {
+    async fn rules_out_init(&self) -> bool {
         let EngineConfig { socket, follows, is_auto, .. } = &self.config;
         *follows
             && *is_auto
@@ -177,13 +156,11 @@ impl LocalEngine {
                 .is_ok_and(|info| !info.swarm.is_inactive())
     }
 
-    /// Sets how the engine joins the next swarm.
-    pub fn set_options(&self, options: EngineJoinOptions) {
+    fn set_options(&self, options: EngineJoinOptions) {
         *self.options.lock() = options;
     }
 
-    /// Waits until the engine has followed the daemon's current state, or has failed to.
-    pub async fn follow(&self) {
+    async fn follow(&self) {
         self.requests.send_modify(|requests| *requests += 1);
         let wanted = *self.requests.borrow();
         let mut outcome = self.outcome.subscribe();
@@ -193,13 +170,11 @@ impl LocalEngine {
         }
     }
 
-    /// Why the engine is not paired, and what to do.
-    pub fn problem(&self) -> Option<String> {
+    fn problem(&self) -> Option<String> {
         self.outcome.borrow().problem.clone()
     }
 
-    /// Adds the engine's part of the daemon's status.
-    pub fn describe(&self, status: &mut GetStatusResponse) {
+    fn describe(&self, status: &mut GetStatusResponse) {
         status.engine_socket = self.config.socket.display().to_string();
         let Outcome { node_id, problem, .. } = self.outcome.borrow().clone();
         status.engine_problem = problem.unwrap_or_default();

@@ -17,7 +17,7 @@ use tonic::Status;
 use zeroize::Zeroizing;
 
 use super::{CHECK_INTERVAL, EngineConfig, Problem, step::EngineInfo};
-use crate::{
+use skep_node::{
     daemon::{Daemon, State},
     node::{Node, chain},
 };

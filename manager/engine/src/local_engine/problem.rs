@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use skep_docker::server::error::ApiError;
 use tonic::{Code, Status};
 
-use crate::node::NodeError;
+use skep_node::node::NodeError;
 
 /// Why the engine is not paired.
 #[derive(Debug, thiserror::Error)]

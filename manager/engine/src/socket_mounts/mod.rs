@@ -19,7 +19,4 @@ pub(crate) use self::{
     process::Process,
     reconcile::TASK_LABEL,
 };
-pub use self::{
-    run::{SocketMounts, run},
-    sockets::Sockets,
-};
+pub use self::{run::run, sockets::Sockets};

@@ -30,10 +30,8 @@ use super::{
     side::SwarmApi,
     sockets::Sockets,
 };
-use crate::{
-    daemon::{Daemon, State},
-    local_engine::unit,
-};
+use crate::local_engine::unit;
+use skep_node::daemon::{Daemon, State};
 
 /// The interval between passes doubles from the first value to the second. It starts again when the daemon or the engine
 /// changes, because the other one follows within seconds and without an event.
@@ -45,50 +43,6 @@ const PASS_DELAY: Duration = Duration::from_millis(100);
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 /// An engine that does not answer must not delay the shutdown for long.
 const LAST_PASS_TIMEOUT: Duration = Duration::from_secs(5);
-/// A diagnosis report may take two seconds.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Requests reports from the loop. Cheap to clone.
-#[derive(Clone, Debug, Default)]
-pub struct SocketMounts(Arc<Shared>);
-
-#[derive(Debug, Default)]
-struct Shared {
-    /// The number of the last request. The loop has the only receiver.
-    requested: watch::Sender<u64>,
-    /// The number of the last request before the start of the last finished pass.
-    answered: watch::Sender<u64>,
-    mounts: Mutex<Vec<SocketMount>>,
-}
-
-impl SocketMounts {
-    /// The result of a new pass; empty without an engine. After a timeout, the known containers count as not current.
-    pub async fn report(&self) -> Vec<SocketMount> {
-        let Shared { requested, answered, mounts } = &*self.0;
-        if requested.is_closed() {
-            return Vec::new();
-        }
-        requested.send_modify(|number| *number += 1);
-        let (number, mut answered) = (*requested.borrow(), answered.subscribe());
-        let is_fresh =
-            timeout(REPORT_TIMEOUT, answered.wait_for(|last| *last >= number)).await.is_ok();
-        let mut mounts = mounts.lock().clone();
-        mounts.iter_mut().for_each(|mount| mount.is_current &= is_fresh);
-        mounts
-    }
-
-    /// Stores the result of a pass, and logs new failures.
-    fn publish(&self, request: u64, mounts: Vec<SocketMount>) {
-        let mut known = self.0.mounts.lock();
-        let failed = mounts.iter().filter(|mount| !mount.is_current && !mount.obstacle.is_empty());
-        for mount in failed.filter(|mount| !known.contains(mount)) {
-            let (container, reason) = (&mount.container_name, &mount.obstacle);
-            warn!(container, reason, "cannot replace the Docker socket of a container");
-        }
-        *known = mounts;
-        self.0.answered.send_replace(request);
-    }
-}
 
 /// Keeps the right socket in the engine's containers until `shutdown`.
 pub async fn run(sockets: Sockets, daemon: Daemon, shutdown: CancellationToken) {
@@ -161,11 +115,11 @@ struct Passes {
 impl Passes {
     async fn run(&mut self, started: &Notify, changed: &Notify) {
         let reports = self.daemon.config().engine.socket_mounts.clone();
-        let mut requested = reports.0.requested.subscribe();
+        let mut requested = reports.requests();
         let mut interval = INTERVAL_MIN;
         loop {
             let request = *requested.borrow_and_update();
-            let probe = request > *reports.0.answered.borrow();
+            let probe = !reports.is_answered(request);
             let mounts = self.pass(probe).await;
             let mounts = mounts.inspect_err(|error| debug!(%error, "cannot list socket mounts"));
             reports.publish(request, mounts.unwrap_or_default());

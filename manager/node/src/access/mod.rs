@@ -21,6 +21,7 @@ use skep_access::{Principal, Refusal, Scope, rules::Need};
 use skep_api::ChannelPool;
 use skep_ca::Clock;
 use skep_client::identity::Identity;
+use skep_control::failure_throttle::failure_throttle;
 use skep_listener::throttle::Throttle;
 use skep_raft_group::RaftGroup;
 use skep_resources::users;
@@ -40,10 +41,6 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often the credential of an open stream is looked up again.
 const REVOCATION_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A source may fail to authenticate this often, and then once in each interval.
-const FAILURES_BURST: u32 = 20;
-const FAILURE_INTERVAL: Duration = Duration::from_secs(1);
-
 /// What a manager needs to authorize and audit calls.
 pub struct Access {
     pub store: Store,
@@ -55,11 +52,6 @@ pub struct Access {
     failures: Throttle,
     /// Set when the swarm was seen to have users, which does not change again.
     is_enabled: AtomicBool,
-}
-
-/// The throttle for wrong credentials of any kind.
-pub fn failure_throttle() -> Throttle {
-    Throttle::new(FAILURES_BURST, FAILURE_INTERVAL)
 }
 
 /// The answer to a source that has failed too often.

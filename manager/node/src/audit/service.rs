@@ -46,7 +46,7 @@ impl Audit for AuditService {
         let mut merged = own?;
         for (member, answer) in others.iter().zip(answers) {
             let (records, warnings) = answer.map_or_else(
-                |why| (Vec::new(), vec![why]),
+                |why| (Vec::new(), vec![why.to_string()]),
                 |answer| (answer.records, answer.warnings),
             );
             merged.records.extend(records);
@@ -58,6 +58,19 @@ impl Audit for AuditService {
         merged.records.drain(..merged.records.len().saturating_sub(limit));
         Ok(Response::new(merged))
     }
+}
+
+/// Why another manager's records are missing.
+#[derive(Debug, thiserror::Error)]
+enum MissingRecords {
+    #[error(transparent)]
+    Dial(#[from] skep_api::DialError),
+    #[error("it is a stock or older manager, and keeps no audit log")]
+    NoAuditLog,
+    #[error("its records are missing: {}", .0.message())]
+    Refused(Status),
+    #[error("its records are missing: it does not answer")]
+    TimedOut,
 }
 
 impl AuditService {
@@ -83,8 +96,8 @@ impl AuditService {
         &self,
         addr: &str,
         request: ListAuditRecordsRequest,
-    ) -> Result<ListAuditRecordsResponse, String> {
-        let channel = self.0.pool.get(addr).map_err(|error| error.to_string())?;
+    ) -> Result<ListAuditRecordsResponse, MissingRecords> {
+        let channel = self.0.pool.get(addr)?;
         let mut client = AuditClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
         match timeout(
             MANAGER_TIMEOUT,
@@ -94,10 +107,10 @@ impl AuditService {
         {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
             Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                Err("it is a stock or older manager, and keeps no audit log".to_owned())
+                Err(MissingRecords::NoAuditLog)
             }
-            Ok(Err(status)) => Err(format!("its records are missing: {}", status.message())),
-            Err(_) => Err("its records are missing: it does not answer".to_owned()),
+            Ok(Err(status)) => Err(MissingRecords::Refused(status)),
+            Err(_) => Err(MissingRecords::TimedOut),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
+use skep_input::InvalidValue;
 
 /// The default of `--backup-every`.
 pub const EVERY_DEFAULT: Duration = Duration::from_secs(3600);
@@ -42,9 +43,9 @@ pub struct BackupOptions {
 /// Names of backups have seconds.
 const EVERY_MIN: Duration = Duration::from_secs(1);
 
-fn interval(text: &str) -> Result<Duration, String> {
+fn interval(text: &str) -> Result<Duration, InvalidValue> {
     match skep_input::duration::duration(text)? {
-        every if every < EVERY_MIN => Err("write at least 1s".to_owned()),
+        every if every < EVERY_MIN => Err(InvalidValue::new("write at least 1s")),
         every => Ok(every),
     }
 }

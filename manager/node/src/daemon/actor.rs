@@ -179,7 +179,7 @@ impl Actor {
             return self.force_new_cluster(&config).await;
         }
         self.check_outside()?;
-        options.cluster.check().map_err(DaemonError::InvalidArgument)?;
+        options.cluster.check()?;
         let config = self.of_only_manager(options.advertise, options.availability)?;
         self.enter(&config, StartMode::NewCluster(options.cluster)).await
     }
@@ -193,8 +193,7 @@ impl Actor {
     async fn join(&mut self, options: JoinOptions) -> Result<Arc<Node>, DaemonError> {
         self.check_outside()?;
         let config = self.with_overrides(options.advertise, options.availability);
-        let plan =
-            JoinPlan::new(options.remotes, &options.token).map_err(DaemonError::InvalidArgument)?;
+        let plan = JoinPlan::new(options.remotes, &options.token)?;
         self.enter(&config, StartMode::Join(plan)).await
     }
 

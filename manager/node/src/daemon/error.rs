@@ -51,3 +51,9 @@ pub enum DaemonError {
     #[error("the daemon is stopping or busy with other requests: try again")]
     Unavailable,
 }
+
+impl From<skep_input::InvalidValue> for DaemonError {
+    fn from(error: skep_input::InvalidValue) -> DaemonError {
+        DaemonError::InvalidArgument(error.to_string())
+    }
+}

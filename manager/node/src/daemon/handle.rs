@@ -17,7 +17,7 @@ use super::{
 use crate::{
     backup::schedule::ScheduleStatus,
     config::Config,
-    local_engine::{EngineJoinOptions, LocalEngine},
+    engine::{EngineJoinOptions, LocalEngine},
     node::{Node, NodeError},
 };
 
@@ -74,7 +74,7 @@ impl Daemon {
     }
 
     /// The Docker Engine of this machine.
-    pub fn engine(&self) -> Option<&LocalEngine> {
+    pub fn engine(&self) -> Option<&dyn LocalEngine> {
         self.config.engine.get()
     }
 
@@ -121,7 +121,7 @@ impl Daemon {
                 data_path_addr: data_path_addr.to_owned(),
                 token: token.trim().to_owned().into(),
             };
-            options.check().map_err(DaemonError::InvalidArgument)?;
+            options.check()?;
             engine.set_options(options);
         }
         Ok(())

@@ -20,14 +20,13 @@ use tokio::{
 
 use super::connections;
 use crate::{
-    gossip::GossipPortHolder,
+    engine::EngineHandle,
     leader::LeaderServices,
-    local_engine::EngineHandle,
     logging::{failures, recent},
     metrics,
-    networks::shortages,
     node::RaftAdminService,
 };
+use skep_services::{gossip::GossipPortHolder, networks::shortages};
 
 /// How long the machine may take: a disk that is slower than this does not work.
 const MACHINE_TIME_MAX: Duration = Duration::from_secs(2);

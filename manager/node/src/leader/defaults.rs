@@ -16,7 +16,7 @@ use skep_proto::{
     },
 };
 
-use super::raft_timing::{TIMING_FAST, TIMING_LABEL};
+use skep_control::raft_timing::{TIMING_FAST, TIMING_LABEL};
 
 /// How long a node's certificate lives (SwarmKit's default, 90 days).
 pub const NODE_CERT_EXPIRY: Duration = Duration::from_secs(90 * 24 * 3600);

@@ -8,7 +8,6 @@ mod dead_managers;
 pub mod defaults;
 mod lifecycle;
 mod loops;
-pub mod raft_timing;
 
 use std::sync::Arc;
 
@@ -26,9 +25,8 @@ use skep_usage::Reports;
 use tokio_util::sync::CancellationToken;
 
 use self::defaults::ClusterSeed;
-use crate::{
-    authority, containers::Links, deployments::Deployer, logs::LogBroker, random::RandomSource,
-};
+use skep_control::random::RandomSource;
+use skep_services::{authority, containers::Links, deployments::Deployer, logs::LogBroker};
 
 /// What the services of every manager use.
 #[derive(Clone)]

@@ -3,6 +3,7 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
+use anyhow::{Context as _, ensure};
 use skep_api::ChannelPool;
 use skep_raft::{NodeHandle, Status};
 use tracing::{info, warn};
@@ -65,20 +66,18 @@ async fn announce(
     pool: &ChannelPool,
     status: &Status,
     advertise: &str,
-) -> Result<(), String> {
-    let own = status.members.get(status.own).ok_or("this manager is no member")?;
+) -> anyhow::Result<()> {
+    let own = status.members.get(status.own).context("this manager is no member")?;
     if status.leads() {
-        let joined = raft.join(own.node_id.clone(), advertise.to_owned()).await;
-        return joined.map(drop).map_err(|error| error.to_string());
+        raft.join(own.node_id.clone(), advertise.to_owned()).await?;
+        return Ok(());
     }
     // Any of them passes it on. The leader may be unknown here just because it dials the old address.
     let others = status.members.members().filter(|member| member.raft_id != status.own);
     let others: Vec<_> = others.map(|member| member.addr.clone()).collect();
-    if others.is_empty() {
-        return Err("this manager does not lead yet".to_owned());
-    }
-    let joined = join_group::join(pool, &others, advertise).await;
-    joined.map(drop).map_err(|error| error.to_string())
+    ensure!(!others.is_empty(), "this manager does not lead yet");
+    join_group::join(pool, &others, advertise).await?;
+    Ok(())
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use skep_raft::{Joined, Member, Membership, MembershipError, NodeHandle, RaftId,
 use skep_store::{Store, UpdateError};
 use tracing::info;
 
-use crate::leader::raft_timing::{is_fast, slow_down};
+use skep_control::raft_timing::{is_fast, slow_down};
 
 /// How long a manager that does not know learners waits for them to get their votes. Short enough for a stock manager, which
 /// gives up after 25 s.

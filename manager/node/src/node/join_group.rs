@@ -134,19 +134,34 @@ pub async fn join_as_another(
     join(pool, remotes, advertise).await
 }
 
+/// Why a member was not removed from the raft group.
+#[derive(Debug, thiserror::Error)]
+pub enum LeaveError {
+    #[error("no other manager is known")]
+    NoManager,
+    #[error(transparent)]
+    Dial(#[from] skep_api::DialError),
+    #[error("{addr}: {}", status.message())]
+    Refused { addr: String, status: Status },
+}
+
 /// Removes a member by asking these managers in turn. Returns the last error.
-pub async fn leave(pool: &ChannelPool, remotes: &[String], raft_id: RaftId) -> Result<(), String> {
-    let mut last = "no other manager is known".to_owned();
+pub async fn leave(
+    pool: &ChannelPool,
+    remotes: &[String],
+    raft_id: RaftId,
+) -> Result<(), LeaveError> {
+    let mut last = LeaveError::NoManager;
     for remote in remotes {
-        let channel = pool.get(remote).map_err(|error| error.to_string())?;
+        let channel = pool.get(remote)?;
         let node = RaftMember { raft_id: raft_id.0, ..Default::default() };
         let mut request = Request::new(LeaveRequest { node: Some(node) });
         request.set_timeout(JOIN_CALL_TIME_MAX);
         match RaftMembershipClient::new(channel).leave(request).await {
             Ok(_) => return Ok(()),
-            // It is none of theirs.
+            // The group does not have this member.
             Err(status) if status.code() == Code::NotFound => return Ok(()),
-            Err(status) => last = format!("{remote}: {}", status.message()),
+            Err(status) => last = LeaveError::Refused { addr: remote.clone(), status },
         }
     }
     Err(last)

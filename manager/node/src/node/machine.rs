@@ -14,7 +14,7 @@ use skep_raft::{
 use skep_store::{LogEntry, Proposer, Store, Tables};
 use tokio::sync::watch;
 
-use crate::leader::raft_timing::is_fast;
+use skep_control::raft_timing::is_fast;
 
 /// The number of this manager's leadership, new each time it starts to lead; `None` while it does not lead.
 pub type Leadership = Option<u64>;

@@ -42,12 +42,12 @@ use super::{NodeError, error::chain, join_group, raft_admin::RaftAdminService, r
 use crate::{
     access::{Access, port::UserPort},
     backup::capture::BackupSource,
-    control::ControlService,
     diagnosis::{DiagnosisService, Reporter},
-    gossip,
+    engine::EngineHandle,
     leader::{LeaderServices, defaults::ClusterSeed},
-    local_engine::EngineHandle,
 };
+use skep_control::control::ControlService;
+use skep_services::gossip;
 
 /// The configuration of a manager.
 pub struct ManagerConfig {
@@ -398,9 +398,9 @@ impl Manager {
         }
         let leaving = async {
             if self.leads() {
-                self.raft.transfer(None).await.map_err(|error| error.to_string())?;
+                self.raft.transfer(None).await?;
             }
-            join_group::leave(&self.pool, &others, status.own).await
+            anyhow::Ok(join_group::leave(&self.pool, &others, status.own).await?)
         };
         match tokio::time::timeout(LEAVE_TIME_MAX, leaving).await {
             Ok(Ok(())) => {
@@ -409,7 +409,7 @@ impl Manager {
             }
             Ok(Err(reason)) => {
                 warn!(
-                    reason,
+                    %reason,
                     "the raft group was not left: its other managers still count this one"
                 );
                 false

@@ -43,6 +43,7 @@ use skep_ca::{
     Identity, JoinToken, KeyFile, PeerName, Role, SecurityConfig, UnlockKey,
     connect::{ConnectError, Dial},
 };
+use skep_input::InvalidValue;
 use skep_proto::{
     pairing,
     skep::{GetKeysResponse, GetStatusResponse, ManagerPeer},
@@ -122,49 +123,57 @@ impl NewClusterOptions {
     }
 
     /// Validates the settings.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), InvalidValue> {
         if self.node_cert_expiry < NODE_CERT_EXPIRY_MIN {
-            return Err("the certificate expiry must be one hour at least".to_owned());
+            return Err(InvalidValue::new("the certificate expiry must be one hour at least"));
         }
         if self.default_address_pool.len() > ADDRESS_POOLS_MAX {
-            return Err(format!("at most {ADDRESS_POOLS_MAX} default address pools can be given"));
+            return Err(InvalidValue::new(format!(
+                "at most {ADDRESS_POOLS_MAX} default address pools can be given"
+            )));
         }
         let mut pools: Vec<ipnet::IpNet> = Vec::new();
         for text in &self.default_address_pool {
             let pool: ipnet::IpNet = text.parse().map_err(|_| {
-                format!("default address pool {text:?} is not a subnet such as 10.20.0.0/16")
+                InvalidValue::new(format!(
+                    "default address pool {text:?} is not a subnet such as 10.20.0.0/16"
+                ))
             })?;
             if let Some(other) = pools.iter().find(|p| p.contains(&pool) || pool.contains(*p)) {
-                return Err(format!("default address pools {other} and {pool} overlap"));
+                return Err(InvalidValue::new(format!(
+                    "default address pools {other} and {pool} overlap"
+                )));
             }
             if self.subnet_size != 0 && self.subnet_size < u32::from(pool.prefix_len()) {
-                return Err(format!(
+                return Err(InvalidValue::new(format!(
                     "a subnet size of {} does not fit into the default address pool {pool}",
                     self.subnet_size
-                ));
+                )));
             }
             pools.push(pool);
         }
         if self.subnet_size != 0 && !(1..=30).contains(&self.subnet_size) {
-            return Err("the subnet size must be a prefix length between 1 and 30".to_owned());
+            return Err(InvalidValue::new(
+                "the subnet size must be a prefix length between 1 and 30",
+            ));
         }
         let pools = DefaultPools::parse(&self.default_address_pool, self.subnet_size)
-            .map_err(|error| error.to_string())?;
+            .map_err(|error| InvalidValue::new(error.to_string()))?;
         let is_one_subnet = pools.pools().iter().all(|p| p.prefix_len() == pools.subnet_prefix());
         // Whoever names such a pool means it.
         if self.default_address_pool.is_empty() && is_one_subnet {
-            return Err(format!(
+            return Err(InvalidValue::new(format!(
                 "a subnet size of {} leaves no addresses for a second network; choose a larger number",
                 self.subnet_size
-            ));
+            )));
         }
         if self.data_path_port != 0 && !DATA_PATH_PORTS.contains(&self.data_path_port) {
-            return Err(format!(
+            return Err(InvalidValue::new(format!(
                 "Datapath port number is not in valid range ({}-{}) : {}",
                 DATA_PATH_PORTS.start(),
                 DATA_PATH_PORTS.end(),
                 self.data_path_port
-            ));
+            )));
         }
         Ok(())
     }
@@ -181,13 +190,20 @@ pub struct JoinPlan {
 
 impl JoinPlan {
     /// Parses the token.
-    pub fn new(remotes: Vec<String>, token: &str) -> Result<JoinPlan, String> {
+    pub fn new(remotes: Vec<String>, token: &str) -> Result<JoinPlan, InvalidValue> {
         if remotes.is_empty() || remotes.len() > REMOTES_MAX {
-            return Err(format!("a join needs the addresses of 1 to {REMOTES_MAX} managers"));
+            return Err(InvalidValue::new(format!(
+                "a join needs the addresses of 1 to {REMOTES_MAX} managers"
+            )));
         }
-        let token = token.trim().parse::<JoinToken>().map_err(|error| error.to_string())?;
+        let token = token
+            .trim()
+            .parse::<JoinToken>()
+            .map_err(|error| InvalidValue::new(error.to_string()))?;
         if token.requires_fips() {
-            return Err("this is the token of a FIPS cluster, which skepd cannot join".to_owned());
+            return Err(InvalidValue::new(
+                "this is the token of a FIPS cluster, which skepd cannot join",
+            ));
         }
         Ok(JoinPlan { remotes, token })
     }
@@ -450,7 +466,7 @@ mod tests {
         for (options, expected) in cases {
             match (options.check(), expected) {
                 (Ok(()), None) => {}
-                (Err(text), Some(part)) => assert!(text.contains(part), "{text}"),
+                (Err(error), Some(part)) => assert!(error.to_string().contains(part), "{error}"),
                 (result, expected) => panic!("{options:?}: {result:?}, expected {expected:?}"),
             }
         }

@@ -10,10 +10,7 @@ use tokio::net::UdpSocket;
 use tracing::{info, warn};
 
 use super::{NodeError, NodeFiles, remote::Remote};
-use crate::{
-    config::{Address, Config, host_and_port},
-    options::MANAGER_PORT,
-};
+use crate::config::{Address, Config, MANAGER_PORT, host_and_port};
 
 /// The port of a manager that joins while the Docker Engine of its machine is still a manager.
 pub const FALLBACK_PORT: u16 = 2378;

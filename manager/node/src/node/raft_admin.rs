@@ -17,7 +17,7 @@ use skep_store::{Store, Tables};
 use tonic::{Request, Response, Status};
 
 use super::NodeError;
-use crate::leader::raft_timing::is_fast;
+use skep_control::raft_timing::is_fast;
 
 /// How long a follower waits for what only the leader knows. Its own view of the group must not wait for long.
 const LEADER_TIME_MAX: Duration = Duration::from_secs(1);

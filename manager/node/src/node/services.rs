@@ -1,8 +1,13 @@
 //! The services of a manager's two listeners.
+//!
+//! The table in [`skep_api::routes`] says which listener offers which service.
 
-use std::sync::Arc;
+use std::{convert::Infallible, sync::Arc};
 
-use skep_api::{Health, RaftServices};
+use skep_api::{
+    Health, RaftServices,
+    routes::{self, Listener},
+};
 use skep_proto::{
     skep::{
         audit_server::AuditServer, authentication_server::AuthenticationServer,
@@ -22,74 +27,89 @@ use skep_proto::{
         resource_allocator_server::ResourceAllocatorServer, watch_server::WatchServer,
     },
 };
-use tonic::service::Routes;
+use tonic::{body::Body, server::NamedService, service::Routes};
+use tower::Service;
 
 use super::raft_admin::RaftAdminService;
 use crate::{
     access::Access,
-    attachments::AttachmentService,
     audit::AuditService,
     backup::{former_members::FormerMembersService, service::BackupService},
-    containers::ContainersService,
-    control::ControlService,
-    deployments::DeploymentsService,
     diagnosis::DiagnosisService,
     leader::ManagerContext,
-    moves::MovesService,
-    networks::NetworksService,
-    pairing::PairingService,
-    scheduling::SchedulingService,
-    usage::StatsService,
     users::UsersService,
-    watch::WatchService,
-    workloads::WorkloadsService,
+};
+use skep_control::{attachments::AttachmentService, control::ControlService, watch::WatchService};
+use skep_services::{
+    containers::ContainersService, deployments::DeploymentsService, moves::MovesService,
+    networks::NetworksService, pairing::PairingService, scheduling::SchedulingService,
+    usage::StatsService, workloads::WorkloadsService,
 };
 
-/// For other nodes.
-pub fn remote(
-    context: &ManagerContext,
-    access: &Arc<Access>,
-    raft: &RaftServices,
-    admin: &RaftAdminService,
-    diagnosis: &DiagnosisService,
-    former: FormerMembersService,
-) -> Routes {
-    common(context, access, admin, diagnosis)
-        .add_service(FormerMembersServer::new(former))
-        .add_service(NodeLinksServer::new(context.services.links.clone()))
-        .add_service(raft.raft())
-        .add_service(raft.raft_stream())
-        .add_service(raft.raft_membership())
-        .add_service(Health::remote().service())
-        .prepare()
+/// What a manager's services are made of.
+pub struct ManagerServices<'a> {
+    pub context: &'a ManagerContext,
+    pub access: &'a Arc<Access>,
+    pub raft: &'a RaftServices,
+    pub admin: &'a RaftAdminService,
+    pub diagnosis: &'a DiagnosisService,
+    pub former_members: Arc<FormerMembersService>,
+    pub backups: Arc<BackupService>,
+    pub history: skep_usage::History,
 }
 
-/// For this machine's operator and this node's own agent.
-pub fn local(
-    context: &ManagerContext,
-    access: &Arc<Access>,
-    admin: &RaftAdminService,
-    diagnosis: &DiagnosisService,
-    backups: BackupService,
-    history: skep_usage::History,
-) -> Routes {
-    let ManagerContext { store, group, services, .. } = context;
-    common(context, access, &admin.for_operators(), diagnosis)
-        .add_service(BackupsServer::new(backups))
-        .add_service(ContainersServer::new(ContainersService {
-            store: store.clone(),
-            group: group.clone(),
-            links: services.links.clone(),
-        }))
-        .add_service(StatsServer::new(StatsService {
-            store: store.clone(),
-            reports: services.reports.clone(),
-            history,
-        }))
-        .add_service(ListsServer::new(control(context)))
-        .add_service(SummariesServer::new(WatchService::new(context.store.clone())))
-        .add_service(Health::local().service())
-        .prepare()
+impl ManagerServices<'_> {
+    /// The services that this listener offers.
+    pub fn routes(&self, listener: Listener) -> Routes {
+        let ManagerContext { services: leader, random, .. } = self.context;
+        let store = || self.context.store.clone();
+        let group = || self.context.group.clone();
+        let clock = || self.context.clock.clone();
+        let (admin, health) = match listener {
+            Listener::Remote => (self.admin.clone(), Health::remote()),
+            Listener::Local => (self.admin.for_operators(), Health::local()),
+        };
+        let users = UsersService::new(self.access.clone());
+        let containers =
+            ContainersService { store: store(), group: group(), links: leader.links.clone() };
+        let (reports, history) = (leader.reports.clone(), self.history.clone());
+        let stats = StatsService { store: store(), reports, history };
+        let networks = NetworksService::new(store(), group(), leader.allocator.clone());
+        Offered { listener, routes: Routes::default() }
+            .with(AuditServer::new(AuditService(self.access.clone())))
+            .with(AuthenticationServer::new(users.clone()))
+            .with(BackupsServer::from_arc(self.backups.clone()))
+            .with(CaServer::new(leader.authority.ca_service()))
+            .with(ContainersServer::new(containers))
+            .with(ControlServer::new(control(self.context)))
+            .with(DeploymentsServer::new(DeploymentsService::new(leader.deployer.clone(), group())))
+            .with(DiagnosisServer::new(self.diagnosis.clone()))
+            .with(DispatcherServer::new(leader.dispatcher.clone()))
+            .with(FormerMembersServer::from_arc(self.former_members.clone()))
+            .with(health.service())
+            .with(ListsServer::new(control(self.context)))
+            .with(LogBrokerServer::new(leader.logs.clone()))
+            .with(LogsServer::new(leader.logs.clone()))
+            .with(MovesServer::new(MovesService::new(store(), group(), clock())))
+            .with(NetworksServer::new(networks))
+            .with(NodeCaServer::new(leader.authority.node_ca_service()))
+            .with(NodeLinksServer::new(leader.links.clone()))
+            .with(PairingServer::new(PairingService::new(store())))
+            .with(self.raft.raft())
+            .with(RaftAdminServer::new(admin))
+            .with(self.raft.raft_membership())
+            .with(self.raft.raft_stream())
+            .with(ResourceAllocatorServer::new(AttachmentService::new(store(), random.rng())))
+            .with(SchedulingServer::new(SchedulingService::new(store(), group(), clock())))
+            .with(SessionsServer::new(leader.dispatcher.clone()))
+            .with(StatsServer::new(stats))
+            .with(SummariesServer::new(WatchService::new(store())))
+            .with(UsersServer::new(users))
+            .with(WatchServer::new(WatchService::new(store())))
+            .with(WorkloadsServer::new(WorkloadsService::new(store(), group(), clock())))
+            .routes
+            .prepare()
+    }
 }
 
 /// The Control service, also for callers in this process.
@@ -102,53 +122,22 @@ pub fn control(context: &ManagerContext) -> ControlService {
     )
 }
 
-fn common(
-    context: &ManagerContext,
-    access: &Arc<Access>,
-    admin: &RaftAdminService,
-    diagnosis: &DiagnosisService,
-) -> Routes {
-    let users = UsersService::new(access.clone());
-    Routes::new(ControlServer::new(control(context)))
-        .add_service(UsersServer::new(users.clone()))
-        .add_service(AuthenticationServer::new(users))
-        .add_service(AuditServer::new(AuditService(access.clone())))
-        .add_service(WatchServer::new(WatchService::new(context.store.clone())))
-        .add_service(DispatcherServer::new(context.services.dispatcher.clone()))
-        .add_service(SessionsServer::new(context.services.dispatcher.clone()))
-        .add_service(LogBrokerServer::new(context.services.logs.clone()))
-        .add_service(LogsServer::new(context.services.logs.clone()))
-        .add_service(ResourceAllocatorServer::new(AttachmentService::new(
-            context.store.clone(),
-            context.random.rng(),
-        )))
-        .add_service(CaServer::new(context.services.authority.ca_service()))
-        .add_service(NodeCaServer::new(context.services.authority.node_ca_service()))
-        .add_service(SchedulingServer::new(SchedulingService::new(
-            context.store.clone(),
-            context.group.clone(),
-            context.clock.clone(),
-        )))
-        .add_service(DeploymentsServer::new(DeploymentsService::new(
-            context.services.deployer.clone(),
-            context.group.clone(),
-        )))
-        .add_service(MovesServer::new(MovesService::new(
-            context.store.clone(),
-            context.group.clone(),
-            context.clock.clone(),
-        )))
-        .add_service(WorkloadsServer::new(WorkloadsService::new(
-            context.store.clone(),
-            context.group.clone(),
-            context.clock.clone(),
-        )))
-        .add_service(NetworksServer::new(NetworksService::new(
-            context.store.clone(),
-            context.group.clone(),
-            context.services.allocator.clone(),
-        )))
-        .add_service(PairingServer::new(PairingService::new(context.store.clone())))
-        .add_service(RaftAdminServer::new(admin.clone()))
-        .add_service(DiagnosisServer::new(diagnosis.clone()))
+/// Collects the services that one listener offers.
+struct Offered {
+    listener: Listener,
+    routes: Routes,
+}
+
+impl Offered {
+    fn with<S>(mut self, server: S) -> Offered
+    where
+        S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
+        S: NamedService + Clone + Send + Sync + 'static,
+        S::Future: Send + 'static,
+    {
+        if routes::offers(self.listener, S::NAME) {
+            self.routes = self.routes.add_service(server);
+        }
+        self
+    }
 }

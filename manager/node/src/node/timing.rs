@@ -4,7 +4,7 @@ use skep_objects::cluster;
 use skep_raft::{NodeHandle, Settings, Timing};
 use skep_store::{Kind, Selector, Store, Tables};
 
-use crate::leader::raft_timing::is_fast;
+use skep_control::raft_timing::is_fast;
 
 /// The cluster's timing.
 pub fn timing(tables: &Tables) -> Timing {

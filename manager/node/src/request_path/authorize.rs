@@ -30,9 +30,9 @@ use crate::{
     access::{Access, throttled},
     audit::{Outcome, Record},
     daemon::Daemon,
-    deployments::REQUEST_BYTES_MAX,
     users::SIGNED_IN_USER,
 };
+use skep_services::deployments::REQUEST_BYTES_MAX;
 
 /// Reads that are audited like changes.
 const READS_OF_KEYS: [&str; 2] = ["/skep.v1.Daemon/GetKeys", "/docker.swarmkit.v1.CA/GetUnlockKey"];

@@ -14,7 +14,6 @@
 mod authorize;
 mod log;
 mod messages;
-mod origin;
 mod switch;
 
 use std::{
@@ -35,10 +34,7 @@ use skep_client::{
 use tonic::body::Body;
 use tower::{Layer, Service, ServiceBuilder, util::BoxCloneSyncService};
 
-pub use self::{
-    origin::{Author, Origin},
-    switch::Switch,
-};
+pub use self::switch::Switch;
 use crate::daemon::Daemon;
 
 type Layered = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;

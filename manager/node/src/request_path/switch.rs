@@ -20,13 +20,13 @@ use skep_proto::skep::{
 use tonic::{Status, body::Body, server::NamedService as _, service::Routes};
 use tower::{Service, ServiceExt as _};
 
-use super::origin;
 use crate::{
     backup::restore::RestoreService,
     daemon::{Daemon, DaemonError, DaemonService, State},
     diagnosis::{DiagnosisService, Reporter},
     node::{Node, NodeError},
 };
+use skep_control::origin;
 
 /// Sends each request to the daemon itself or to the manager behind it.
 #[derive(Clone)]

@@ -12,7 +12,7 @@ use skep_proto::{
 use skep_resources::{Typed, users};
 use skep_store::{Tables, Tx};
 
-use crate::control::errors::ControlError;
+use skep_control::control::errors::ControlError;
 
 /// The longest name of a local user, a provider or a stack.
 const NAME_BYTES_MAX: usize = 63;

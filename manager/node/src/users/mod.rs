@@ -14,7 +14,8 @@ use skep_store::{Refusal, Tx, View};
 use tonic::{Response, Status};
 
 pub(crate) use self::{accounts::credential_id, sign_in::SIGNED_IN_USER};
-use crate::{access::Access, control::errors::ControlError};
+use crate::access::Access;
+use skep_control::control::errors::ControlError;
 
 /// The services Users and Authentication. Cheap to clone.
 #[derive(Clone)]

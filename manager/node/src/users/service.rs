@@ -19,7 +19,7 @@ use super::{
     UsersService,
     accounts::{self, NewCredential, check_name, check_stack, provider_of, save, user},
 };
-use crate::control::errors::ControlError;
+use skep_control::control::errors::ControlError;
 
 /// The longest life of a token or a certificate.
 const LIFETIME_MAX: Duration = Duration::from_secs(10 * 366 * 24 * 3600);

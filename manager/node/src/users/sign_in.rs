@@ -18,7 +18,7 @@ use super::{
     accounts::{self, NewCredential, is_expired, provider_of, save},
     oidc::{self, Person},
 };
-use crate::{control::errors::ControlError, request_path::Author};
+use skep_control::{control::errors::ControlError, origin::Author};
 
 /// The metadata of a response with the name of the user who has signed in, for the audit log.
 pub(crate) const SIGNED_IN_USER: &str = "skep-user";

@@ -12,7 +12,7 @@ use skep_ca::{
 use skep_proto::swarmkit::{self, CaConfig, Cluster};
 
 use super::signers::with_source;
-use crate::control::{CaChange, CaChangeError};
+use skep_control::control::{CaChange, CaChangeError};
 
 /// Decides about roots, with this manager's certificate as proof towards external CAs.
 pub(super) struct Roots {

@@ -23,7 +23,7 @@ use skep_store::Store;
 use tokio::sync::watch;
 
 pub use self::{ca_service::CaService, node_ca_service::NodeCaService};
-use crate::{access::failure_throttle, control::CaChange, random::RandomSource};
+use skep_control::{control::CaChange, failure_throttle::failure_throttle, random::RandomSource};
 
 /// The authority of one manager: its services answer on every manager, its loops run on the leader.
 #[derive(Clone)]

@@ -34,7 +34,7 @@ use super::{
     request::{self, CertificateRequest, Refused, certificate_request, needs_signature},
     signer::RETRY_INTERVAL,
 };
-use crate::control::CaChangeError;
+use skep_control::control::CaChangeError;
 
 /// Enough for anything here; only a failing test waits for it.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -99,7 +99,7 @@ impl Bench {
         };
         let created = store.update(|tx| tx.create(cluster).and_then(|_| tx.create(node)));
         created.await.unwrap();
-        let random = crate::random::RandomSource::new(rand::SeedableRng::seed_from_u64(1));
+        let random = skep_control::random::RandomSource::new(rand::SeedableRng::seed_from_u64(1));
         let authority = Authority::new(store.clone(), security, clock.clone(), random);
         Bench { store, clock, root, cluster_id, own, authority, _solo: solo }
     }
@@ -653,5 +653,5 @@ fn the_services_can_be_shared() {
     shared::<Authority>();
     shared::<super::CaService>();
     shared::<super::NodeCaService>();
-    shared::<Arc<dyn crate::control::CaChange>>();
+    shared::<Arc<dyn skep_control::control::CaChange>>();
 }

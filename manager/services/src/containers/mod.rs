@@ -7,10 +7,9 @@
 //! ```
 //!
 //! A node keeps a link to every manager (`links`). For a client's call (`service`), the manager sends a command over the link, and
-//! the node opens a stream for its frames. [`node`] is that side. Neither the leader nor another manager takes part.
+//! the node opens a stream for its frames. `skep-engine` has that side. Neither the leader nor another manager takes part.
 
 mod links;
-pub mod node;
 mod service;
 
 pub use self::{links::Links, service::ContainersService};

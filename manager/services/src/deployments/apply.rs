@@ -17,7 +17,7 @@ use skep_proto::{
 use skep_store::{BATCH_CHANGES_MAX, PROPOSAL_BYTES_MAX, StoreError, Tables, Tx};
 
 use super::Deployer;
-use crate::control::{errors::ControlError, network, payload, service, validate, wanted};
+use skep_control::control::{errors::ControlError, network, payload, service, validate, wanted};
 
 /// Room in a transaction for what a write adds to the bytes that it names: IDs, times, ports and an extension.
 const OVERHEAD_BYTES: usize = 64 << 10;

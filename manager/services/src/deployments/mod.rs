@@ -20,8 +20,8 @@ use skep_proto::{prost_types::Timestamp, swarmkit::Service};
 use skep_store::{Store, Tables};
 
 pub use self::service::DeploymentsService;
-pub(crate) use self::service::REQUEST_BYTES_MAX;
-use crate::control::service_status;
+pub use self::service::REQUEST_BYTES_MAX;
+use skep_control::control::service_status;
 
 /// What the service and the control loop share. Cheap to clone.
 #[derive(Clone)]

@@ -18,13 +18,13 @@ use tonic::{Request, Response, Status, Streaming};
 use zeroize::Zeroizing;
 
 use super::{Deployer, apply::Writer, validate, with_swarm};
-use crate::{
+use skep_control::{
     control::errors::ControlError,
-    request_path::{Author, Origin},
+    origin::{Author, Origin},
 };
 
 /// The largest request: the content of a stack, and as much for its secrets and configs.
-pub(crate) const REQUEST_BYTES_MAX: usize = 2 * CONTENT_BYTES_MAX;
+pub const REQUEST_BYTES_MAX: usize = 2 * CONTENT_BYTES_MAX;
 /// How long a client waits for a change before it asks again. So it notices a leader that does not run deployments.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 

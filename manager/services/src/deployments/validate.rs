@@ -11,7 +11,7 @@ use skep_deployer::{
 use skep_proto::swarmkit::{Service, ServiceSpec, container_spec::PullOptions};
 use skep_store::{By, Tables};
 
-use crate::control::{errors::ControlError, network, service, validate};
+use skep_control::control::{errors::ControlError, network, service, validate};
 
 /// Returns the first thing that the managers would refuse.
 pub(super) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {

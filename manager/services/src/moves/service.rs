@@ -27,7 +27,7 @@ use skep_store::{By, Store, Tables, Tx};
 use tonic::{Request, Response, Status};
 
 use super::listing::listing;
-use crate::{
+use skep_control::{
     control::{errors::ControlError, stored},
     query::QueryPool,
 };

@@ -14,4 +14,4 @@ mod usage;
 
 pub use advice::advice;
 pub use service::NetworksService;
-pub(crate) use service::shortages;
+pub use service::shortages;

@@ -21,7 +21,7 @@ use skep_store::{Store, Tables};
 use tonic::{Request, Response, Status};
 
 use super::usage::usage;
-use crate::{control::errors::ControlError, query::QueryPool};
+use skep_control::{control::errors::ControlError, query::QueryPool};
 
 /// Concurrent queries. Each reads every task on a blocking thread; more would only compete with the allocator.
 const QUERIES_MAX: usize = 2;
@@ -82,7 +82,7 @@ impl Networks for NetworksService {
 }
 
 /// The networks that are nearly full, and the nodes that wait for an address. Only the leader's allocator knows any.
-pub(crate) fn shortages(allocator: &AllocatorStatus, tables: &Tables) -> NetworkShortagesResponse {
+pub fn shortages(allocator: &AllocatorStatus, tables: &Tables) -> NetworkShortagesResponse {
     let networks = allocator.networks(tables);
     let full = networks.iter().filter(|network| network.is_nearly_full()).take(WARNINGS_MAX);
     let waiting = allocator.waiting_nodes().into_iter().map(|(reason, nodes)| WaitingNodes {

@@ -14,7 +14,7 @@ use skep_scheduler::placement::{Constraints, is_ready};
 use skep_store::{Tables, Tx};
 
 use super::labels::{self, partner};
-use crate::control::{errors::ControlError, wanted};
+use skep_control::control::{errors::ControlError, wanted};
 
 /// The longest path of a unix socket.
 const SOCKET_PATH_BYTES_MAX: usize = 108;

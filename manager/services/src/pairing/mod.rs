@@ -2,7 +2,7 @@
 //!
 //! A daemon claims its engine with an rpc (`service`, `claim`). `labels` derives the other labels of
 //! [`skep_proto::pairing`] from the pairs and the roles, and `reconcile` keeps them and the form of role constraints up to
-//! date. The daemon's side is [`crate::local_engine`].
+//! date. The daemon's side is in `skep-engine`.
 
 mod claim;
 mod labels;
@@ -11,7 +11,7 @@ mod service;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use claim::worker_only_services;
-pub(crate) use labels::{constraint_form, managers_without_pairs};
-pub(crate) use reconcile::Reconciler;
+pub use claim::worker_only_services;
+pub use labels::{constraint_form, managers_without_pairs};
+pub use reconcile::Reconciler;
 pub use service::PairingService;

@@ -6,7 +6,7 @@ use skep_store::Store;
 use tonic::{Request, Response, Status};
 
 use super::claim::claim;
-use crate::control::errors::ControlError;
+use skep_control::control::errors::ControlError;
 
 /// Serves `skep.v1.Pairing` on the leader.
 pub struct PairingService {

@@ -5,6 +5,8 @@
 mod explain;
 mod plan;
 mod service;
+#[cfg(test)]
+mod tests;
 
-pub(crate) use explain::{Subject, explain};
+pub use explain::{Subject, explain};
 pub use service::SchedulingService;

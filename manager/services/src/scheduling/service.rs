@@ -19,7 +19,7 @@ use super::{
     explain::{Subject, explain},
     plan::plan,
 };
-use crate::{
+use skep_control::{
     control::{errors::ControlError, prospective, stored},
     query::QueryPool,
 };

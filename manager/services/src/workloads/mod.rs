@@ -2,7 +2,6 @@
 
 mod metrics;
 pub mod notes;
-pub mod prometheus;
 mod service;
 #[cfg(test)]
 mod tests;

@@ -25,10 +25,10 @@ use skep_resources::job_schedule;
 use skep_store::{By, Store, StoreError, Tables, Tx};
 use tonic::{Request, Response, Status};
 
-use crate::{
+use skep_control::{
     control::{errors::ControlError, service, stored, validate, wanted},
+    origin::Author,
     query::QueryPool,
-    request_path::Author,
 };
 
 /// Concurrent queries.

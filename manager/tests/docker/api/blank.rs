@@ -2,14 +2,14 @@
 
 use std::sync::LazyLock;
 
-use regex::Regex;
+use regex_lite::Regex;
 
 /// What stands for what, in this order.
 static RANDOM: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     let patterns = [
         (r"SWMTKN-1-\w+-\w+", "<token>"),
         (r"SWMKEY-1-[\w+/=]+", "<key>"),
-        (r"-----BEGIN CERTIFICATE-----[\s\S]*?-----END CERTIFICATE-----", "<certificate>"),
+        (r"-----BEGIN CERTIFICATE-----(?s:.*?)-----END CERTIFICATE-----", "<certificate>"),
         (r"\bMFkwEwYH[\w+/=]+", "<public key>"),
         (r"\b[0-9a-f]{64}\b|\b[0-9a-z]{25}\b", "<id>"),
         // The short forms in tables.

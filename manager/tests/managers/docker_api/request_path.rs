@@ -20,10 +20,11 @@ use rustls::{
 use skep_ca::{Clock, connect};
 use skep_client::entrance::{DASHBOARD_USER_AGENT, Entrance};
 use skep_manager::{
-    control_socket, docker_api,
+    docker_api,
     options::{DockerAddress, DockerOptions},
-    request_path::{RequestPath, Switch},
 };
+use skep_node::control_socket;
+use skep_node::request_path::{RequestPath, Switch};
 use skep_proto::swarmkit::{ListConfigsRequest, control_client::ControlClient};
 use skep_testkit::{
     skepd_process::{SkepdCluster, SkepdOptions, free_loopback},

@@ -9,7 +9,7 @@ use std::{
 use futures::future::join_all;
 use skep_agent::fleet::{Fleet, FleetOptions};
 use skep_ca::{Clock, RootCa};
-use skep_manager::node::Node;
+use skep_node::node::Node;
 use skep_proto::swarmkit::{
     GetNodeRequest, ListConfigsRequest, NodeRole, RemoveNodeRequest, UpdateNodeRequest,
 };

@@ -33,11 +33,11 @@ use super::{
     id_of, task, validate, wanted,
 };
 
-pub(crate) use prospective::prospective;
-pub(crate) use statuses::status;
+pub use prospective::prospective;
+pub use statuses::status;
 pub(super) use statuses::statuses;
 pub(super) use update::update;
-pub(crate) use update::{replace, revert};
+pub use update::{replace, revert};
 
 /// One service; on request with the defaults that apply where its spec says nothing.
 pub(super) async fn get(
@@ -106,11 +106,7 @@ pub(super) async fn remove(
 }
 
 /// Stores a new service with a valid spec.
-pub(crate) fn insert(
-    tx: &mut Tx,
-    id: String,
-    spec: &ServiceSpec,
-) -> Result<Arc<Service>, ControlError> {
+pub fn insert(tx: &mut Tx, id: String, spec: &ServiceSpec) -> Result<Arc<Service>, ControlError> {
     fits(tx, spec, &id)?;
     Ok(tx.create(with_static_ports(new_service(tx, id, spec, tx.now())?))?)
 }
@@ -134,7 +130,7 @@ fn new_service(
 }
 
 /// Removes a service.
-pub(crate) fn delete(tx: &mut Tx, id: &str) -> Result<(), ControlError> {
+pub fn delete(tx: &mut Tx, id: &str) -> Result<(), ControlError> {
     let id: ServiceId = id_of(&**wanted::<Service>(tx, id)?)?;
     tx.remove::<Service>(&id)?;
     Ok(())
@@ -148,7 +144,7 @@ fn fits(tables: &Tables, spec: &ServiceSpec, id: &str) -> Result<(), ControlErro
 }
 
 /// The objects that the spec refers to exist, and so does the ingress network if it needs one.
-pub(crate) fn has_what_it_needs(tables: &Tables, spec: &ServiceSpec) -> Result<(), ControlError> {
+pub fn has_what_it_needs(tables: &Tables, spec: &ServiceSpec) -> Result<(), ControlError> {
     references::exist(tables, spec)?;
     if spec_needs_ingress(spec) && ingress(tables).is_none() {
         return Err(ControlError::Precondition(

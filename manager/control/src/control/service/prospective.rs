@@ -17,7 +17,7 @@ const NO_ID: &str = "planned";
 
 /// What would be stored. An empty id stands for a service to be created; a version, when there is one, must be that of the
 /// stored service.
-pub(crate) fn prospective(
+pub fn prospective(
     tables: &Tables,
     service_id: &str,
     version: Option<Version>,

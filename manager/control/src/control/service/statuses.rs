@@ -48,7 +48,7 @@ pub(in super::super) async fn statuses(
 }
 
 /// The status of one service, as every list and explanation gives it.
-pub(crate) fn status(tables: &Tables, id: &str) -> ServiceStatus {
+pub fn status(tables: &Tables, id: &str) -> ServiceStatus {
     count_tasks(tables, id, true)
 }
 

@@ -65,7 +65,7 @@ fn return_to_previous(
 }
 
 /// Gives a service its next spec, which is valid.
-pub(crate) fn replace(
+pub fn replace(
     tx: &mut Tx,
     old: Service,
     spec: &ServiceSpec,
@@ -76,11 +76,7 @@ pub(crate) fn replace(
 }
 
 /// Gives a service a valid spec that it has had before. That needs no canaries, and the service stays sticky.
-pub(crate) fn revert(
-    tx: &mut Tx,
-    old: Service,
-    spec: &ServiceSpec,
-) -> Result<Arc<Service>, ControlError> {
+pub fn revert(tx: &mut Tx, old: Service, spec: &ServiceSpec) -> Result<Arc<Service>, ControlError> {
     let mut service = advanced(&old, spec)?;
     keep_sticky(&mut service);
     store(tx, &old, service, None)

@@ -9,7 +9,7 @@ use skep_proto::{
 };
 
 use super::*;
-use crate::leader::raft_timing::{TIMING_FAST, TIMING_LABEL};
+use crate::raft_timing::{TIMING_FAST, TIMING_LABEL};
 
 fn update(h: &Harness, spec: ClusterSpec, rotation: KeyRotation) -> UpdateClusterRequest {
     UpdateClusterRequest {

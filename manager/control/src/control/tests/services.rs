@@ -1,24 +1,18 @@
 //! Services: creating, listing, removing, their ports and their statuses.
 
-use skep_proto::{
-    skep::{ExplainRequest, explain_request, scheduling_server::Scheduling as _},
-    swarmkit::{
-        CreateServiceRequest, Endpoint, EndpointSpec, FileTarget, GetServiceRequest, GlobalJob,
-        GlobalService, JobStatus, ListServiceStatusesRequest, ListServicesRequest,
-        ListTasksRequest, Network, NetworkAttachmentConfig, NetworkSpec, Node, NodeSpec,
-        NodeStatus, PortConfig, RemoveServiceRequest, ReplicatedJob, SecretReference, Task,
-        TaskState, TaskStatus,
-        list_services_request::Filters,
-        list_tasks_request,
-        node_spec::Availability,
-        node_status::State,
-        port_config::{Protocol, PublishMode},
-        secret_reference,
-    },
+use skep_proto::swarmkit::{
+    CreateServiceRequest, Endpoint, EndpointSpec, FileTarget, GetServiceRequest, GlobalJob,
+    GlobalService, JobStatus, ListServiceStatusesRequest, ListServicesRequest, Network,
+    NetworkAttachmentConfig, NetworkSpec, Node, NodeSpec, NodeStatus, PortConfig,
+    RemoveServiceRequest, ReplicatedJob, SecretReference, Task, TaskState, TaskStatus,
+    list_services_request::Filters,
+    node_spec::Availability,
+    node_status::State,
+    port_config::{Protocol, PublishMode},
+    secret_reference,
 };
 
 use super::*;
-use crate::scheduling::SchedulingService;
 
 fn create(spec: ServiceSpec) -> CreateServiceRequest {
     CreateServiceRequest { spec: Some(spec) }
@@ -318,57 +312,6 @@ async fn statuses_count_tasks() {
             "the status of 100001 services is asked for; at most 100000 are allowed"
         )
     );
-}
-
-/// `service ls`, `service ps` and `service explain` agree on which tasks are of the present run of a job, whatever a cluster
-/// holds that others have made.
-#[tokio::test]
-async fn every_command_shows_the_tasks_of_the_same_run() {
-    let h = Harness::new();
-    let run = |index| Some(Version { index });
-    let job = || Mode::ReplicatedJob(ReplicatedJob { max_concurrent: 5, total_completions: 5 });
-    let replicated = || Mode::Replicated(ReplicatedService { replicas: 5 });
-    let clock = skep_ca::Clock::system();
-    let scheduling = SchedulingService::new(h.store.clone(), h.group.clone(), clock);
-    for (id, mode, current, present, former) in [
-        ("job", job(), run(1), vec![run(1), run(1)], vec![run(0), None]),
-        ("job-without-runs", job(), None, vec![None], vec![run(0)]),
-        ("no-job", replicated(), None, vec![None, None], vec![]),
-        ("no-job-with-runs", replicated(), run(1), vec![None, run(0), run(1)], vec![]),
-    ] {
-        let spec = ServiceSpec { mode: Some(mode), ..service_spec(id) };
-        let job_status =
-            current.map(|_| JobStatus { job_iteration: current, ..Default::default() });
-        h.put(Service { job_status, ..service(id, spec) }).await;
-        let wanted = present.iter().map(|run| (run, TaskState::Running));
-        let unwanted = former.iter().map(|run| (run, TaskState::Remove));
-        for (slot, (iteration, desired)) in (1..).zip(wanted.chain(unwanted)) {
-            h.put(Task {
-                id: format!("{id}-{slot}"),
-                service_id: id.into(),
-                slot,
-                desired_state: desired.into(),
-                job_iteration: *iteration,
-                status: Some(TaskStatus { state: TaskState::Running.into(), ..Default::default() }),
-                ..Default::default()
-            })
-            .await;
-        }
-
-        let request = ListServiceStatusesRequest { services: vec![id.into()] };
-        let listed = done!(h, list_service_statuses, request).statuses[0].running_tasks;
-        let filters = Some(list_tasks_request::Filters {
-            service_ids: vec![id.into()],
-            desired_states: vec![TaskState::Running.into()],
-            ..Default::default()
-        });
-        let shown = done!(h, list_tasks, ListTasksRequest { filters }).tasks.len();
-        let subject = Some(explain_request::Subject::ServiceId(id.into()));
-        let request = tonic::Request::new(ExplainRequest { subject });
-        let explained = scheduling.explain(request).await.unwrap().into_inner().tasks_total;
-        let present = present.len();
-        assert_eq!((listed, shown, explained), (present as u64, present, present as u64), "{id}");
-    }
 }
 
 /// Every task carries its networks whole: SwarmKit takes the service, and its tasks wait for ever.

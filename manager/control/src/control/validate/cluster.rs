@@ -18,7 +18,7 @@ use skep_proto::{
 use super::{
     Checked, annotations::unnamed, at_most, duration::non_negative, ensure, known, refuse, required,
 };
-use crate::workloads::prometheus;
+use crate::prometheus;
 
 /// Nodes renew at half of a certificate's life; shorter ones would keep the signer busy and outlive no outage.
 const CERTIFICATE_EXPIRY_MIN: Duration = Duration::from_secs(60 * 60);

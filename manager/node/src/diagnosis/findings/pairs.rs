@@ -13,7 +13,7 @@ use skep_proto::{
 use skep_scheduler::placement::is_ready;
 
 use super::{Facts, name, nodes::shown};
-use crate::pairing::{constraint_form, managers_without_pairs, worker_only_services};
+use skep_services::pairing::{constraint_form, managers_without_pairs, worker_only_services};
 
 /// Daemons that cannot pair with their engine.
 pub fn engines(facts: &Facts<'_>) -> Vec<Finding> {

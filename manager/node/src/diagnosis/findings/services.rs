@@ -11,10 +11,8 @@ use skep_shapes::words::capitalized;
 use skep_store::Tables;
 
 use super::Facts;
-use crate::{
-    control::service_status,
-    scheduling::{Subject, explain},
-};
+use skep_control::control::service_status;
+use skep_services::scheduling::{Subject, explain};
 
 const ID: &str = "service-replicas";
 /// Services that are explained: each explanation reads every task.

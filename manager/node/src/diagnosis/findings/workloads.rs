@@ -19,7 +19,7 @@ use skep_shapes::words::capitalized;
 use skep_store::Tables;
 
 use super::{Facts, rollouts::LISTED_MAX};
-use crate::workloads::notes;
+use skep_services::workloads::notes;
 
 fn of_services<F: IntoIterator<Item = Finding>>(
     facts: &Facts<'_>,

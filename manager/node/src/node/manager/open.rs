@@ -82,7 +82,7 @@ pub async fn start_raft(
     if let (Err(_), Some(raft_id)) = (&started, joined_as) {
         // The group has admitted a member that does not run.
         if let Err(reason) = join_group::leave(pool, &entry.initial_members, raft_id).await {
-            warn!(reason, "the raft group still counts this manager, which has no log");
+            warn!(%reason, "the raft group still counts this manager, which has no log");
         }
     }
     let (raft, transport) = started?;

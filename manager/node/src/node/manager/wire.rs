@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use rand::{SeedableRng as _, rngs::StdRng};
 
-use skep_api::{ChannelPool, Gateway, GatewayContext, Health};
+use skep_api::{ChannelPool, Gateway, GatewayContext, Health, routes::Listener};
 use skep_ca::{Clock, KeyFile, SecurityConfig};
 use skep_proto::swarmkit::node_spec::Availability;
 use skep_raft::NodeHandle;
@@ -20,7 +20,6 @@ use crate::{
     audit::AuditLog,
     backup::{capture::BackupSource, former_members::FormerMembersService, service::BackupService},
     diagnosis::{DiagnosisService, ManagerParts, Reporter},
-    gossip,
     leader::{LeaderContext, LeaderServices, ManagerContext, defaults::ClusterSeed},
     node::{
         NodeError,
@@ -33,8 +32,9 @@ use crate::{
         services,
         watchdog::Watchdog,
     },
-    random::RandomSource,
 };
+use skep_control::random::RandomSource;
+use skep_services::gossip;
 
 /// How long a manager that ends waits for the last answers of its listener. If the process ended before, a follower could
 /// not tell that the write which it forwarded was refused, and would not take it to the next leader.
@@ -176,12 +176,18 @@ impl Frontend {
             }),
             ..self.reporter
         });
-        let former = FormerMembersService::for_manager(raft.clone());
-        let remote =
-            services::remote(&context, &access, &raft_services, &admin, &diagnosis, former);
-        self.services.complete(remote);
-        let backup_service = BackupService::new(backups.clone());
-        let local = services::local(&context, &access, &admin, &diagnosis, backup_service, history);
+        let offered = services::ManagerServices {
+            context: &context,
+            access: &access,
+            raft: &raft_services,
+            admin: &admin,
+            diagnosis: &diagnosis,
+            former_members: Arc::new(FormerMembersService::for_manager(raft.clone())),
+            backups: Arc::new(BackupService::new(backups.clone())),
+            history,
+        };
+        self.services.complete(offered.routes(Listener::Remote));
+        let local = offered.routes(Listener::Local);
         let local = Gateway::local(self.gateway, local).until(stop.clone());
         let own_calls = skep_relay::Gateway::new(local.clone());
         tokio::spawn(run_relay(self.relay, raft.clone(), context.group.clone(), own_calls));

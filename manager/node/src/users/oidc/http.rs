@@ -19,6 +19,7 @@ pub(super) enum Failed {
     /// The provider has answered with an error of OAuth.
     #[error("{0}")]
     Refused(String),
+    /// The provider cannot be reached, or its answer is not what OpenID Connect expects.
     #[error("{0}")]
     Unreachable(String),
 }
@@ -27,11 +28,11 @@ pub(super) enum Failed {
 pub(super) struct Client(reqwest::Client);
 
 /// A URL with TLS, or on this machine.
-pub(super) fn safe_url(text: &str) -> Result<Url, String> {
+pub(super) fn safe_url(text: &str) -> Result<Url, Failed> {
     let url = Url::parse(text)
         .ok()
         .filter(|url| url.scheme() == "https" || url.scheme() == "http" && is_loopback(url));
-    url.ok_or_else(|| format!("{} is not an https URL", bare(text)))
+    url.ok_or_else(|| Failed::Unreachable(format!("{} is not an https URL", bare(text))))
 }
 
 fn is_loopback(url: &Url) -> bool {
@@ -47,7 +48,7 @@ fn cause(mut error: &(dyn Error + 'static)) -> String {
 }
 
 impl Client {
-    pub async fn new(provider: &IdentityProvider) -> Result<Client, String> {
+    pub async fn new(provider: &IdentityProvider) -> Result<Client, Failed> {
         let issuer = safe_url(&provider.issuer)?;
         let mut builder =
             reqwest::Client::builder().redirect(Policy::none()).timeout(REQUEST_TIMEOUT);
@@ -58,17 +59,17 @@ impl Client {
         if !provider.ca.is_empty() || issuer.scheme() == "http" {
             builder = builder.tls_certs_only(
                 Certificate::from_pem_bundle(&provider.ca)
-                    .map_err(|_| "its CA is not in PEM form")?,
+                    .map_err(|_| Failed::Unreachable("its CA is not in PEM form".into()))?,
             );
         }
         let built = tokio::task::spawn_blocking(|| builder.build())
             .await
-            .map_err(|error| error.to_string())?;
-        built.map(Client).map_err(|error| cause(&error))
+            .map_err(|error| Failed::Unreachable(error.to_string()))?;
+        built.map(Client).map_err(|error| Failed::Unreachable(cause(&error)))
     }
 
     pub async fn get(&self, url: &str, token: Option<&str>) -> Result<Value, Failed> {
-        let request = self.0.get(safe_url(url).map_err(Failed::Unreachable)?);
+        let request = self.0.get(safe_url(url)?);
         send(url, token.into_iter().fold(request, RequestBuilder::bearer_auth)).await
     }
 
@@ -78,7 +79,7 @@ impl Client {
         form: &[(&str, &str)],
         provider: &IdentityProvider,
     ) -> Result<Value, Failed> {
-        let request = self.0.post(safe_url(url).map_err(Failed::Unreachable)?);
+        let request = self.0.post(safe_url(url)?);
         let request = request
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
             .body(form_encoded(form));

@@ -10,7 +10,10 @@ use skep_proto::skep::IdentityProvider;
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{http::Client, unavailable};
+use super::{
+    http::{Client, Failed},
+    unavailable,
+};
 
 /// Keys that a provider has withdrawn are accepted for at most this long while it answers …
 const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
@@ -85,7 +88,8 @@ impl Providers {
             let error = fetch(provider)
                 .await
                 .map(|published| cached.published = Some(Arc::new(published)))
-                .err();
+                .err()
+                .map(|error| error.to_string());
             cached.attempt = Some((Instant::now(), error));
         }
         match (cached.attempt.as_ref().and_then(|(_, error)| error.as_ref()), &cached.published) {
@@ -96,15 +100,19 @@ impl Providers {
     }
 }
 
-pub(super) async fn fetch(provider: &IdentityProvider) -> Result<Published, String> {
+pub(super) async fn fetch(provider: &IdentityProvider) -> Result<Published, Failed> {
     let client = Client::new(provider).await?;
     let url = format!("{}/.well-known/openid-configuration", provider.issuer.trim_end_matches('/'));
-    let metadata = client.get(&url, None).await.map_err(|error| error.to_string())?;
-    let metadata = Metadata::deserialize(metadata).map_err(|error| format!("{url}: {error}"))?;
+    let metadata = client.get(&url, None).await?;
+    let metadata = Metadata::deserialize(metadata)
+        .map_err(|error| Failed::Unreachable(format!("{url}: {error}")))?;
     if metadata.issuer != provider.issuer {
-        return Err(format!("it calls its issuer {}; give exactly that", bare(&metadata.issuer)));
+        let issuer = bare(&metadata.issuer);
+        return Err(Failed::Unreachable(format!(
+            "it calls its issuer {issuer}; give exactly that"
+        )));
     }
-    let set = client.get(&metadata.jwks_uri, None).await.map_err(|error| error.to_string())?;
+    let set = client.get(&metadata.jwks_uri, None).await?;
     // A key of an unknown kind must not hide the others.
     let keys = set["keys"]
         .as_array()

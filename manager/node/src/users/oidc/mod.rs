@@ -53,7 +53,7 @@ impl Providers {
     ) -> Result<String, Status> {
         let published = self.published(provider, None).await?;
         let mut url = http::safe_url(&published.metadata.authorization_endpoint)
-            .map_err(|why| unavailable(provider, &why))?;
+            .map_err(|why| unavailable(provider, &why.to_string()))?;
         let scopes: Vec<&str> = ["openid"]
             .into_iter()
             .chain(provider.scopes.iter().map(String::as_str).filter(|scope| *scope != "openid"))

@@ -9,7 +9,7 @@ use skep_proto::{
 };
 
 use super::world::*;
-use crate::request_path::Author;
+use skep_control::origin::Author;
 
 async fn deployer(world: &World) -> Author {
     let digest = [7; 32];

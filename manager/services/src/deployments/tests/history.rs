@@ -9,7 +9,7 @@ use skep_proto::{
 use tokio::time::sleep;
 
 use super::{random::deploy_as_predicted, world::*};
-use crate::control::{errors::ControlError, payload, service};
+use skep_control::control::{errors::ControlError, payload, service};
 
 fn version(image: &str) -> DeploymentRequest {
     shop([service("a", image)])

@@ -222,7 +222,10 @@ impl World {
         let service = Service::clone(&self.named(name).unwrap());
         let mut spec = service.spec.clone().unwrap();
         change(&mut spec);
-        self.store.update(|tx| crate::control::service::replace(tx, service, &spec)).await.unwrap();
+        self.store
+            .update(|tx| skep_control::control::service::replace(tx, service, &spec))
+            .await
+            .unwrap();
         sleep(Duration::from_secs(30)).await;
     }
 }

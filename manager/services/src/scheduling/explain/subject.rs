@@ -25,7 +25,7 @@ use skep_proto::{
 use skep_store::{By, Tables};
 
 use super::reason::restart_command;
-use crate::control::service_status;
+use skep_control::control::service_status;
 
 /// One task, or the tasks of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

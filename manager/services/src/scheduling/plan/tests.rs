@@ -436,7 +436,7 @@ async fn an_explanation_counts_as_lists_do() {
     assert_eq!(told.notes, ["1 of 0 runs are complete, 0 are running"]);
     assert_eq!(told.tasks.len(), 1, "earlier runs are over");
     for id in ["web", "job"] {
-        let status = crate::control::service_status(&harness.store.view(), id);
+        let status = skep_control::control::service_status(&harness.store.view(), id);
         let counted = [status.running_tasks, status.completed_tasks];
         assert_eq!(counted, if id == "web" { [3, 0] } else { [0, 1] });
     }

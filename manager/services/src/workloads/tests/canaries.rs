@@ -8,10 +8,8 @@ use tonic::Request;
 use update_config::FailureAction;
 
 use super::*;
-use crate::{
-    control::payload,
-    deployments::tests::world::{rollback, shop},
-};
+use crate::deployments::tests::world::{rollback, shop};
+use skep_control::control::payload;
 
 const GATED: &[&str] = &[
     "skep.canary=1",

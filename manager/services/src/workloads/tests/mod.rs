@@ -17,10 +17,10 @@ use skep_store::{By, StoreError};
 
 use super::WorkloadsService;
 use crate::{
-    control::service,
     deployments::tests::world::{self, Wanted, World},
     scheduling::{Subject, explain},
 };
+use skep_control::control::service;
 
 async fn pass(seconds: u64) {
     tokio::time::sleep(Duration::from_secs(seconds)).await;

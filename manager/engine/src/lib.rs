@@ -1,0 +1,9 @@
+//! What a daemon does with the Docker Engine of its machine: [`local_engine`] pairs with it,
+//! [`socket_mounts`] keeps the right socket in its containers, and `containers` answers the
+//! managers' calls to them.
+
+#![forbid(unsafe_code)]
+
+mod containers;
+pub mod local_engine;
+pub mod socket_mounts;

@@ -1,0 +1,54 @@
+//! The Docker Engine of this machine, as the daemon sees it. `skep-engine` has the implementation.
+
+mod join_options;
+mod socket_mounts;
+
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+};
+
+use async_trait::async_trait;
+use skep_proto::skep::GetStatusResponse;
+
+pub use self::{join_options::EngineJoinOptions, socket_mounts::SocketMounts};
+
+/// An engine that follows the daemon into its swarm and out of it.
+#[async_trait]
+pub trait LocalEngine: fmt::Debug + Send + Sync {
+    /// Whether the engine was found automatically and is in a swarm. A second swarm beside it is
+    /// then a mistake.
+    async fn rules_out_init(&self) -> bool;
+
+    /// Sets how the engine joins the next swarm.
+    fn set_options(&self, options: EngineJoinOptions);
+
+    /// Waits until the engine has followed the daemon's current state, or has failed to.
+    async fn follow(&self);
+
+    /// Why the engine is not paired, and what to do.
+    fn problem(&self) -> Option<String>;
+
+    /// Adds the engine's part of the daemon's status.
+    fn describe(&self, status: &mut GetStatusResponse);
+}
+
+/// Access to the loops that work with the engine, if the daemon has one. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct EngineHandle {
+    engine: Arc<OnceLock<Arc<dyn LocalEngine>>>,
+    /// Reports on the containers that mount a Docker socket.
+    pub socket_mounts: SocketMounts,
+}
+
+impl EngineHandle {
+    /// Gives the daemon its engine. Only the first call counts.
+    pub fn set(&self, engine: Arc<dyn LocalEngine>) {
+        self.engine.get_or_init(|| engine);
+    }
+
+    /// The daemon's engine.
+    pub fn get(&self) -> Option<&dyn LocalEngine> {
+        self.engine.get().map(Arc::as_ref)
+    }
+}

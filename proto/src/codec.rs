@@ -1,4 +1,4 @@
-//! The gRPC codec of the generated clients and servers.
+//! How gRPC messages are encoded and decoded: with small buffers, and long ones in a runner.
 
 use std::{marker::PhantomData, sync::OnceLock};
 
@@ -29,14 +29,25 @@ pub fn run_long_messages_with(runner: BlockingRunner) {
     BLOCKING_RUNNER.get_or_init(|| runner);
 }
 
-fn run(bytes: usize, mut work: impl FnMut()) {
+pub(crate) fn run(bytes: usize, work: &mut dyn FnMut()) {
     match BLOCKING_RUNNER.get() {
-        Some(runner) if bytes > SHORT_MESSAGE_BYTES_MAX => runner(&mut work),
+        Some(runner) if bytes > SHORT_MESSAGE_BYTES_MAX => runner(work),
         _ => work(),
     }
 }
 
-/// Protobuf, with small buffers.
+/// Encodes a message, and leaves it empty.
+pub(crate) fn encode(message: &mut impl Message, buffer: &mut EncodeBuf<'_>) {
+    let bytes = message.encoded_len();
+    run(bytes, &mut || {
+        buffer.reserve(bytes);
+        message.encode_raw(buffer);
+        // Freeing a long list takes as long again.
+        message.clear();
+    });
+}
+
+/// The codec for calls that are made without a generated client or server.
 #[derive(Clone, Debug)]
 pub struct SmallBufferCodec<T, U>(PhantomData<(T, U)>);
 
@@ -46,7 +57,7 @@ impl<T, U> Default for SmallBufferCodec<T, U> {
     }
 }
 
-fn buffers() -> BufferSettings {
+pub(crate) fn buffers() -> BufferSettings {
     BufferSettings::new(BUFFER_BYTES, YIELD_BYTES)
 }
 
@@ -74,13 +85,7 @@ impl<T: Message, U> Encoder for SmallBufferCodec<T, U> {
     type Error = Status;
 
     fn encode(&mut self, mut message: T, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        let bytes = message.encoded_len();
-        run(bytes, || {
-            buffer.reserve(bytes);
-            message.encode_raw(buffer);
-            // Freeing a long list takes as long again.
-            message.clear();
-        });
+        encode(&mut message, buffer);
         Ok(())
     }
 
@@ -99,7 +104,7 @@ where
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
         let (mut decoder, mut decoded) = (ProstCodec::<T, U>::raw_decoder(buffers()), Ok(None));
-        run(buffer.remaining(), || decoded = decoder.decode(buffer));
+        run(buffer.remaining(), &mut || decoded = decoder.decode(buffer));
         decoded
     }
 

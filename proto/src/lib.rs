@@ -1,7 +1,7 @@
 //! The wire protocol: messages, clients and server traits of SwarmKit's services and Skep's own; the roles that may
 //! call each method; and object ids.
 //!
-//! The messages are generated from the `.proto` files in this crate; `tests/generated.rs` says how. There is no logic here.
+//! The messages are generated from the `.proto` files in this crate; `tests/generated` says how. There is no logic here.
 
 #![forbid(unsafe_code)]
 
@@ -12,6 +12,7 @@ pub mod containers;
 pub mod dead_managers;
 mod deprecated;
 pub mod expiring_body;
+mod grpc;
 pub mod ids;
 pub mod interned;
 mod job_run;

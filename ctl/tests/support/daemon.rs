@@ -16,10 +16,10 @@ use hyper_util::{
     server::conn::auto,
 };
 use prost::Message;
+use skep_proto::codec::SmallBufferCodec;
 use tempfile::TempDir;
 use tokio::{net::UnixListener, sync::oneshot};
 use tonic::{Status, body::Body, server::Grpc};
-use tonic_prost::ProstCodec;
 
 use super::{
     transcript,
@@ -190,7 +190,7 @@ where
         let reply = handler(&mut world.lock().unwrap(), request.into_inner());
         ready(reply.map(tonic::Response::new))
     });
-    let codec = ProstCodec::<A, Q>::default();
+    let codec = SmallBufferCodec::<A, Q>::default();
     async move { Grpc::new(codec).unary(service, request).await }.boxed()
 }
 
@@ -200,7 +200,7 @@ fn watch(request: Request<Body>, world: Shared) -> BoxFuture<'static, Response<B
         let messages = world.lock().unwrap().watched(&request.into_inner());
         ready(messages.map(|all| tonic::Response::new(stream::iter(all.into_iter().map(Ok)))))
     });
-    let codec = ProstCodec::<WatchMessage, WatchRequest>::default();
+    let codec = SmallBufferCodec::<WatchMessage, WatchRequest>::default();
     async move { Grpc::new(codec).server_streaming(service, request).await }.boxed()
 }
 
@@ -210,7 +210,7 @@ fn backup(request: Request<Body>, world: Shared) -> BoxFuture<'static, Response<
         let parts = world::backup(&world.lock().unwrap());
         ready(Ok::<_, Status>(tonic::Response::new(stream::iter(parts.map(Ok)))))
     });
-    let codec = ProstCodec::<BackupPart, CreateBackupRequest>::default();
+    let codec = SmallBufferCodec::<BackupPart, CreateBackupRequest>::default();
     async move { Grpc::new(codec).server_streaming(service, request).await }.boxed()
 }
 
@@ -220,6 +220,6 @@ fn logs(request: Request<Body>, world: Shared) -> BoxFuture<'static, Response<Bo
         let messages = world.lock().unwrap().subscribed(request.into_inner());
         ready(Ok::<_, Status>(tonic::Response::new(stream::iter(messages))))
     });
-    let codec = ProstCodec::<SubscribeLogsMessage, SubscribeLogsRequest>::default();
+    let codec = SmallBufferCodec::<SubscribeLogsMessage, SubscribeLogsRequest>::default();
     async move { Grpc::new(codec).server_streaming(service, request).await }.boxed()
 }

@@ -2471,763 +2471,208 @@ pub struct GetUnlockKeyResponse {
     #[prost(message, optional, tag = "2")]
     pub version: ::core::option::Option<Version>,
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(GetRootCaCertificateRequest);
+crate::grpc::impl_wire!(GetRootCaCertificateResponse);
+crate::grpc::impl_wire!(GetUnlockKeyRequest);
+crate::grpc::impl_wire!(GetUnlockKeyResponse);
+/// The client of `Ca`.
 pub mod ca_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
     /// What belongs to the cluster's certificates as a whole.
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct CaClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl CaClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(CaClient);
     impl<T> CaClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> CaClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            CaClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         pub async fn get_root_ca_certificate(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRootCaCertificateRequest>,
-        ) -> std::result::Result<
+        ) -> Result<
             tonic::Response<super::GetRootCaCertificateResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.CA/GetRootCACertificate",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.CA/GetRootCACertificate",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("docker.swarmkit.v1.CA", "GetRootCACertificate"),
-                );
-            self.inner.unary(req, path, codec).await
         }
         pub async fn get_unlock_key(
             &mut self,
             request: impl tonic::IntoRequest<super::GetUnlockKeyRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetUnlockKeyResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::GetUnlockKeyResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.CA/GetUnlockKey", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.CA/GetUnlockKey",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.CA", "GetUnlockKey"));
-            self.inner.unary(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Ca`.
 pub mod ca_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with CaServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.CA";
+    /// The methods that a [`CaServer`] calls.
     #[async_trait]
-    pub trait Ca: std::marker::Send + std::marker::Sync + 'static {
+    pub trait Ca: Send + Sync + 'static {
         async fn get_root_ca_certificate(
             &self,
             request: tonic::Request<super::GetRootCaCertificateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetRootCaCertificateResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::GetRootCaCertificateResponse>, tonic::Status>;
         async fn get_unlock_key(
             &self,
             request: tonic::Request<super::GetUnlockKeyRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetUnlockKeyResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::GetUnlockKeyResponse>, tonic::Status>;
     }
     /// What belongs to the cluster's certificates as a whole.
     #[derive(Debug)]
-    pub struct CaServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> CaServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for CaServer<T>
+    pub struct CaServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(CaServer);
+    impl<T, B> Service<http::Request<B>> for CaServer<T>
     where
         T: Ca,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/docker.swarmkit.v1.CA/GetRootCACertificate" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetRootCACertificateSvc<T: Ca>(pub Arc<T>);
-                    impl<
-                        T: Ca,
-                    > tonic::server::UnaryService<super::GetRootCaCertificateRequest>
-                    for GetRootCACertificateSvc<T> {
-                        type Response = super::GetRootCaCertificateResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetRootCaCertificateRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Ca>::get_root_ca_certificate(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetRootCACertificateSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::get_root_ca_certificate(service, call),
+                        )
                 }
                 "/docker.swarmkit.v1.CA/GetUnlockKey" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetUnlockKeySvc<T: Ca>(pub Arc<T>);
-                    impl<T: Ca> tonic::server::UnaryService<super::GetUnlockKeyRequest>
-                    for GetUnlockKeySvc<T> {
-                        type Response = super::GetUnlockKeyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetUnlockKeyRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Ca>::get_unlock_key(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetUnlockKeySvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::get_unlock_key(service, call))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for CaServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.CA";
-    impl<T> tonic::server::NamedService for CaServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(IssueNodeCertificateRequest);
+crate::grpc::impl_wire!(IssueNodeCertificateResponse);
+crate::grpc::impl_wire!(NodeCertificateStatusRequest);
+crate::grpc::impl_wire!(NodeCertificateStatusResponse);
+/// The client of `NodeCa`.
 pub mod node_ca_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
     /// Certificates of nodes. The join token, or the caller's certificate, decides what is issued.
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct NodeCaClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl NodeCaClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(NodeCaClient);
     impl<T> NodeCaClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> NodeCaClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            NodeCaClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         pub async fn issue_node_certificate(
             &mut self,
             request: impl tonic::IntoRequest<super::IssueNodeCertificateRequest>,
-        ) -> std::result::Result<
+        ) -> Result<
             tonic::Response<super::IssueNodeCertificateResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.NodeCA/IssueNodeCertificate",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.NodeCA/IssueNodeCertificate",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("docker.swarmkit.v1.NodeCA", "IssueNodeCertificate"),
-                );
-            self.inner.unary(req, path, codec).await
         }
         pub async fn node_certificate_status(
             &mut self,
             request: impl tonic::IntoRequest<super::NodeCertificateStatusRequest>,
-        ) -> std::result::Result<
+        ) -> Result<
             tonic::Response<super::NodeCertificateStatusResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.NodeCA/NodeCertificateStatus",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.NodeCA/NodeCertificateStatus",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("docker.swarmkit.v1.NodeCA", "NodeCertificateStatus"),
-                );
-            self.inner.unary(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `NodeCa`.
 pub mod node_ca_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with NodeCaServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.NodeCA";
+    /// The methods that a [`NodeCaServer`] calls.
     #[async_trait]
-    pub trait NodeCa: std::marker::Send + std::marker::Sync + 'static {
+    pub trait NodeCa: Send + Sync + 'static {
         async fn issue_node_certificate(
             &self,
             request: tonic::Request<super::IssueNodeCertificateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::IssueNodeCertificateResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::IssueNodeCertificateResponse>, tonic::Status>;
         async fn node_certificate_status(
             &self,
             request: tonic::Request<super::NodeCertificateStatusRequest>,
-        ) -> std::result::Result<
+        ) -> Result<
             tonic::Response<super::NodeCertificateStatusResponse>,
             tonic::Status,
         >;
     }
     /// Certificates of nodes. The join token, or the caller's certificate, decides what is issued.
     #[derive(Debug)]
-    pub struct NodeCaServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> NodeCaServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for NodeCaServer<T>
+    pub struct NodeCaServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(NodeCaServer);
+    impl<T, B> Service<http::Request<B>> for NodeCaServer<T>
     where
         T: NodeCa,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/docker.swarmkit.v1.NodeCA/IssueNodeCertificate" => {
-                    #[allow(non_camel_case_types)]
-                    struct IssueNodeCertificateSvc<T: NodeCa>(pub Arc<T>);
-                    impl<
-                        T: NodeCa,
-                    > tonic::server::UnaryService<super::IssueNodeCertificateRequest>
-                    for IssueNodeCertificateSvc<T> {
-                        type Response = super::IssueNodeCertificateResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::IssueNodeCertificateRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as NodeCa>::issue_node_certificate(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = IssueNodeCertificateSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::issue_node_certificate(service, call),
+                        )
                 }
                 "/docker.swarmkit.v1.NodeCA/NodeCertificateStatus" => {
-                    #[allow(non_camel_case_types)]
-                    struct NodeCertificateStatusSvc<T: NodeCa>(pub Arc<T>);
-                    impl<
-                        T: NodeCa,
-                    > tonic::server::UnaryService<super::NodeCertificateStatusRequest>
-                    for NodeCertificateStatusSvc<T> {
-                        type Response = super::NodeCertificateStatusResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::NodeCertificateStatusRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as NodeCa>::node_certificate_status(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = NodeCertificateStatusSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::node_certificate_status(service, call),
+                        )
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for NodeCaServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.NodeCA";
-    impl<T> tonic::server::NamedService for NodeCaServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 /// Version and times that the store keeps for each object.
@@ -4191,3483 +3636,908 @@ pub struct RemoveVolumeRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveVolumeResponse {}
-/// Generated client implementations.
+crate::grpc::impl_wire!(GetNodeRequest);
+crate::grpc::impl_wire!(GetNodeResponse);
+crate::grpc::impl_wire!(ListNodesRequest);
+crate::grpc::impl_wire!(ListNodesResponse);
+crate::grpc::impl_wire!(UpdateNodeRequest);
+crate::grpc::impl_wire!(UpdateNodeResponse);
+crate::grpc::impl_wire!(RemoveNodeRequest);
+crate::grpc::impl_wire!(RemoveNodeResponse);
+crate::grpc::impl_wire!(GetTaskRequest);
+crate::grpc::impl_wire!(GetTaskResponse);
+crate::grpc::impl_wire!(ListTasksRequest);
+crate::grpc::impl_wire!(ListTasksResponse);
+crate::grpc::impl_wire!(RemoveTaskRequest);
+crate::grpc::impl_wire!(RemoveTaskResponse);
+crate::grpc::impl_wire!(GetServiceRequest);
+crate::grpc::impl_wire!(GetServiceResponse);
+crate::grpc::impl_wire!(ListServicesRequest);
+crate::grpc::impl_wire!(ListServicesResponse);
+crate::grpc::impl_wire!(CreateServiceRequest);
+crate::grpc::impl_wire!(CreateServiceResponse);
+crate::grpc::impl_wire!(UpdateServiceRequest);
+crate::grpc::impl_wire!(UpdateServiceResponse);
+crate::grpc::impl_wire!(RemoveServiceRequest);
+crate::grpc::impl_wire!(RemoveServiceResponse);
+crate::grpc::impl_wire!(ListServiceStatusesRequest);
+crate::grpc::impl_wire!(ListServiceStatusesResponse);
+crate::grpc::impl_wire!(GetNetworkRequest);
+crate::grpc::impl_wire!(GetNetworkResponse);
+crate::grpc::impl_wire!(ListNetworksRequest);
+crate::grpc::impl_wire!(ListNetworksResponse);
+crate::grpc::impl_wire!(CreateNetworkRequest);
+crate::grpc::impl_wire!(CreateNetworkResponse);
+crate::grpc::impl_wire!(RemoveNetworkRequest);
+crate::grpc::impl_wire!(RemoveNetworkResponse);
+crate::grpc::impl_wire!(GetClusterRequest);
+crate::grpc::impl_wire!(GetClusterResponse);
+crate::grpc::impl_wire!(ListClustersRequest);
+crate::grpc::impl_wire!(ListClustersResponse);
+crate::grpc::impl_wire!(UpdateClusterRequest);
+crate::grpc::impl_wire!(UpdateClusterResponse);
+crate::grpc::impl_wire!(GetSecretRequest);
+crate::grpc::impl_wire!(GetSecretResponse);
+crate::grpc::impl_wire!(UpdateSecretRequest);
+crate::grpc::impl_wire!(UpdateSecretResponse);
+crate::grpc::impl_wire!(ListSecretsRequest);
+crate::grpc::impl_wire!(ListSecretsResponse);
+crate::grpc::impl_wire!(CreateSecretRequest);
+crate::grpc::impl_wire!(CreateSecretResponse);
+crate::grpc::impl_wire!(RemoveSecretRequest);
+crate::grpc::impl_wire!(RemoveSecretResponse);
+crate::grpc::impl_wire!(GetConfigRequest);
+crate::grpc::impl_wire!(GetConfigResponse);
+crate::grpc::impl_wire!(UpdateConfigRequest);
+crate::grpc::impl_wire!(UpdateConfigResponse);
+crate::grpc::impl_wire!(ListConfigsRequest);
+crate::grpc::impl_wire!(ListConfigsResponse);
+crate::grpc::impl_wire!(CreateConfigRequest);
+crate::grpc::impl_wire!(CreateConfigResponse);
+crate::grpc::impl_wire!(RemoveConfigRequest);
+crate::grpc::impl_wire!(RemoveConfigResponse);
+crate::grpc::impl_wire!(GetExtensionRequest);
+crate::grpc::impl_wire!(GetExtensionResponse);
+crate::grpc::impl_wire!(CreateExtensionRequest);
+crate::grpc::impl_wire!(CreateExtensionResponse);
+crate::grpc::impl_wire!(RemoveExtensionRequest);
+crate::grpc::impl_wire!(RemoveExtensionResponse);
+crate::grpc::impl_wire!(GetResourceRequest);
+crate::grpc::impl_wire!(GetResourceResponse);
+crate::grpc::impl_wire!(UpdateResourceRequest);
+crate::grpc::impl_wire!(UpdateResourceResponse);
+crate::grpc::impl_wire!(ListResourcesRequest);
+crate::grpc::impl_wire!(ListResourcesResponse);
+crate::grpc::impl_wire!(CreateResourceRequest);
+crate::grpc::impl_wire!(CreateResourceResponse);
+crate::grpc::impl_wire!(RemoveResourceRequest);
+crate::grpc::impl_wire!(RemoveResourceResponse);
+crate::grpc::impl_wire!(CreateVolumeRequest);
+crate::grpc::impl_wire!(CreateVolumeResponse);
+crate::grpc::impl_wire!(GetVolumeRequest);
+crate::grpc::impl_wire!(GetVolumeResponse);
+crate::grpc::impl_wire!(UpdateVolumeRequest);
+crate::grpc::impl_wire!(UpdateVolumeResponse);
+crate::grpc::impl_wire!(ListVolumesRequest);
+crate::grpc::impl_wire!(ListVolumesResponse);
+crate::grpc::impl_wire!(RemoveVolumeRequest);
+crate::grpc::impl_wire!(RemoveVolumeResponse);
+/// The client of `Control`.
 pub mod control_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
     /// For managers alone.
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct ControlClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl ControlClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(ControlClient);
     impl<T> ControlClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> ControlClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            ControlClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         pub async fn get_node(
             &mut self,
             request: impl tonic::IntoRequest<super::GetNodeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetNodeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::GetNodeResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Control/GetNode", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/GetNode",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "GetNode"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn list_nodes(
             &mut self,
             request: impl tonic::IntoRequest<super::ListNodesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListNodesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ListNodesResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Control/ListNodes", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/ListNodes",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "ListNodes"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn update_node(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateNodeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateNodeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::UpdateNodeResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Control/UpdateNode", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/UpdateNode",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "UpdateNode"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn remove_node(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveNodeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveNodeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::RemoveNodeResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Control/RemoveNode", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/RemoveNode",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "RemoveNode"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn get_task(
             &mut self,
             request: impl tonic::IntoRequest<super::GetTaskRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetTaskResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::GetTaskResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Control/GetTask", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/GetTask",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "GetTask"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn list_tasks(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTasksRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListTasksResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ListTasksResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Control/ListTasks", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/ListTasks",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "ListTasks"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn remove_task(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveTaskRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveTaskResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::RemoveTaskResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Control/RemoveTask", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/RemoveTask",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "RemoveTask"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn get_service(
             &mut self,
             request: impl tonic::IntoRequest<super::GetServiceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetServiceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::GetServiceResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Control/GetService", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/GetService",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "GetService"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn list_services(
             &mut self,
             request: impl tonic::IntoRequest<super::ListServicesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListServicesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ListServicesResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/ListServices",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/ListServices",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "ListServices"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn create_service(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateServiceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateServiceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::CreateServiceResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/CreateService",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/CreateService",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "CreateService"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn update_service(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateServiceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateServiceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::UpdateServiceResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/UpdateService",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/UpdateService",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "UpdateService"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn remove_service(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveServiceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveServiceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::RemoveServiceResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/RemoveService",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/RemoveService",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "RemoveService"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn list_service_statuses(
             &mut self,
             request: impl tonic::IntoRequest<super::ListServiceStatusesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListServiceStatusesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ListServiceStatusesResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/ListServiceStatuses",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/ListServiceStatuses",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("docker.swarmkit.v1.Control", "ListServiceStatuses"),
-                );
-            self.inner.unary(req, path, codec).await
         }
         pub async fn get_network(
             &mut self,
             request: impl tonic::IntoRequest<super::GetNetworkRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetNetworkResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::GetNetworkResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Control/GetNetwork", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/GetNetwork",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "GetNetwork"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn list_networks(
             &mut self,
             request: impl tonic::IntoRequest<super::ListNetworksRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListNetworksResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ListNetworksResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/ListNetworks",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/ListNetworks",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "ListNetworks"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn create_network(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateNetworkRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateNetworkResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::CreateNetworkResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/CreateNetwork",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/CreateNetwork",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "CreateNetwork"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn remove_network(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveNetworkRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveNetworkResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::RemoveNetworkResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/RemoveNetwork",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/RemoveNetwork",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "RemoveNetwork"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn get_cluster(
             &mut self,
             request: impl tonic::IntoRequest<super::GetClusterRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetClusterResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::GetClusterResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Control/GetCluster", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/GetCluster",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "GetCluster"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn list_clusters(
             &mut self,
             request: impl tonic::IntoRequest<super::ListClustersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListClustersResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ListClustersResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/ListClusters",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/ListClusters",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "ListClusters"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn update_cluster(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateClusterRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateClusterResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::UpdateClusterResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/UpdateCluster",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/UpdateCluster",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "UpdateCluster"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn get_secret(
             &mut self,
             request: impl tonic::IntoRequest<super::GetSecretRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetSecretResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::GetSecretResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Control/GetSecret", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/GetSecret",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "GetSecret"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn update_secret(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateSecretRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateSecretResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::UpdateSecretResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/UpdateSecret",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/UpdateSecret",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "UpdateSecret"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn list_secrets(
             &mut self,
             request: impl tonic::IntoRequest<super::ListSecretsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListSecretsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ListSecretsResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Control/ListSecrets", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/ListSecrets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "ListSecrets"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn create_secret(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateSecretRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateSecretResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::CreateSecretResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/CreateSecret",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/CreateSecret",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "CreateSecret"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn remove_secret(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveSecretRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveSecretResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::RemoveSecretResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/RemoveSecret",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/RemoveSecret",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "RemoveSecret"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn get_config(
             &mut self,
             request: impl tonic::IntoRequest<super::GetConfigRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetConfigResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::GetConfigResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Control/GetConfig", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/GetConfig",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "GetConfig"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn update_config(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateConfigRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateConfigResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::UpdateConfigResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/UpdateConfig",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/UpdateConfig",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "UpdateConfig"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn list_configs(
             &mut self,
             request: impl tonic::IntoRequest<super::ListConfigsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListConfigsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ListConfigsResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Control/ListConfigs", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/ListConfigs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "ListConfigs"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn create_config(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateConfigRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateConfigResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::CreateConfigResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/CreateConfig",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/CreateConfig",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "CreateConfig"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn remove_config(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveConfigRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveConfigResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::RemoveConfigResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/RemoveConfig",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/RemoveConfig",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "RemoveConfig"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn get_extension(
             &mut self,
             request: impl tonic::IntoRequest<super::GetExtensionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetExtensionResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::GetExtensionResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/GetExtension",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/GetExtension",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "GetExtension"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn create_extension(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateExtensionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateExtensionResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::CreateExtensionResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/CreateExtension",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/CreateExtension",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("docker.swarmkit.v1.Control", "CreateExtension"),
-                );
-            self.inner.unary(req, path, codec).await
         }
         pub async fn remove_extension(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveExtensionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveExtensionResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::RemoveExtensionResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/RemoveExtension",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/RemoveExtension",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("docker.swarmkit.v1.Control", "RemoveExtension"),
-                );
-            self.inner.unary(req, path, codec).await
         }
         pub async fn get_resource(
             &mut self,
             request: impl tonic::IntoRequest<super::GetResourceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetResourceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::GetResourceResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Control/GetResource", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/GetResource",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "GetResource"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn update_resource(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateResourceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateResourceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::UpdateResourceResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/UpdateResource",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/UpdateResource",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "UpdateResource"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn list_resources(
             &mut self,
             request: impl tonic::IntoRequest<super::ListResourcesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListResourcesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ListResourcesResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/ListResources",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/ListResources",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "ListResources"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn create_resource(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateResourceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateResourceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::CreateResourceResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/CreateResource",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/CreateResource",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "CreateResource"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn remove_resource(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveResourceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveResourceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::RemoveResourceResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/RemoveResource",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/RemoveResource",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "RemoveResource"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn create_volume(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateVolumeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateVolumeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::CreateVolumeResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/CreateVolume",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/CreateVolume",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "CreateVolume"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn get_volume(
             &mut self,
             request: impl tonic::IntoRequest<super::GetVolumeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetVolumeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::GetVolumeResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Control/GetVolume", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/GetVolume",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "GetVolume"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn update_volume(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateVolumeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateVolumeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::UpdateVolumeResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/UpdateVolume",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/UpdateVolume",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "UpdateVolume"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn list_volumes(
             &mut self,
             request: impl tonic::IntoRequest<super::ListVolumesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListVolumesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ListVolumesResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Control/ListVolumes", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/ListVolumes",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "ListVolumes"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn remove_volume(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveVolumeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveVolumeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::RemoveVolumeResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Control/RemoveVolume",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Control/RemoveVolume",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Control", "RemoveVolume"));
-            self.inner.unary(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Control`.
 pub mod control_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with ControlServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.Control";
+    /// The methods that a [`ControlServer`] calls.
     #[async_trait]
-    pub trait Control: std::marker::Send + std::marker::Sync + 'static {
+    pub trait Control: Send + Sync + 'static {
         async fn get_node(
             &self,
             request: tonic::Request<super::GetNodeRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetNodeResponse>, tonic::Status>;
+        ) -> Result<tonic::Response<super::GetNodeResponse>, tonic::Status>;
         async fn list_nodes(
             &self,
             request: tonic::Request<super::ListNodesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListNodesResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ListNodesResponse>, tonic::Status>;
         async fn update_node(
             &self,
             request: tonic::Request<super::UpdateNodeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateNodeResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::UpdateNodeResponse>, tonic::Status>;
         async fn remove_node(
             &self,
             request: tonic::Request<super::RemoveNodeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveNodeResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::RemoveNodeResponse>, tonic::Status>;
         async fn get_task(
             &self,
             request: tonic::Request<super::GetTaskRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetTaskResponse>, tonic::Status>;
+        ) -> Result<tonic::Response<super::GetTaskResponse>, tonic::Status>;
         async fn list_tasks(
             &self,
             request: tonic::Request<super::ListTasksRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListTasksResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ListTasksResponse>, tonic::Status>;
         async fn remove_task(
             &self,
             request: tonic::Request<super::RemoveTaskRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveTaskResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::RemoveTaskResponse>, tonic::Status>;
         async fn get_service(
             &self,
             request: tonic::Request<super::GetServiceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetServiceResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::GetServiceResponse>, tonic::Status>;
         async fn list_services(
             &self,
             request: tonic::Request<super::ListServicesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListServicesResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ListServicesResponse>, tonic::Status>;
         async fn create_service(
             &self,
             request: tonic::Request<super::CreateServiceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateServiceResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::CreateServiceResponse>, tonic::Status>;
         async fn update_service(
             &self,
             request: tonic::Request<super::UpdateServiceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateServiceResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::UpdateServiceResponse>, tonic::Status>;
         async fn remove_service(
             &self,
             request: tonic::Request<super::RemoveServiceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveServiceResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::RemoveServiceResponse>, tonic::Status>;
         async fn list_service_statuses(
             &self,
             request: tonic::Request<super::ListServiceStatusesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListServiceStatusesResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ListServiceStatusesResponse>, tonic::Status>;
         async fn get_network(
             &self,
             request: tonic::Request<super::GetNetworkRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetNetworkResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::GetNetworkResponse>, tonic::Status>;
         async fn list_networks(
             &self,
             request: tonic::Request<super::ListNetworksRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListNetworksResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ListNetworksResponse>, tonic::Status>;
         async fn create_network(
             &self,
             request: tonic::Request<super::CreateNetworkRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateNetworkResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::CreateNetworkResponse>, tonic::Status>;
         async fn remove_network(
             &self,
             request: tonic::Request<super::RemoveNetworkRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveNetworkResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::RemoveNetworkResponse>, tonic::Status>;
         async fn get_cluster(
             &self,
             request: tonic::Request<super::GetClusterRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetClusterResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::GetClusterResponse>, tonic::Status>;
         async fn list_clusters(
             &self,
             request: tonic::Request<super::ListClustersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListClustersResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ListClustersResponse>, tonic::Status>;
         async fn update_cluster(
             &self,
             request: tonic::Request<super::UpdateClusterRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateClusterResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::UpdateClusterResponse>, tonic::Status>;
         async fn get_secret(
             &self,
             request: tonic::Request<super::GetSecretRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetSecretResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::GetSecretResponse>, tonic::Status>;
         async fn update_secret(
             &self,
             request: tonic::Request<super::UpdateSecretRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateSecretResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::UpdateSecretResponse>, tonic::Status>;
         async fn list_secrets(
             &self,
             request: tonic::Request<super::ListSecretsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListSecretsResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ListSecretsResponse>, tonic::Status>;
         async fn create_secret(
             &self,
             request: tonic::Request<super::CreateSecretRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateSecretResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::CreateSecretResponse>, tonic::Status>;
         async fn remove_secret(
             &self,
             request: tonic::Request<super::RemoveSecretRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveSecretResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::RemoveSecretResponse>, tonic::Status>;
         async fn get_config(
             &self,
             request: tonic::Request<super::GetConfigRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetConfigResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::GetConfigResponse>, tonic::Status>;
         async fn update_config(
             &self,
             request: tonic::Request<super::UpdateConfigRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateConfigResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::UpdateConfigResponse>, tonic::Status>;
         async fn list_configs(
             &self,
             request: tonic::Request<super::ListConfigsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListConfigsResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ListConfigsResponse>, tonic::Status>;
         async fn create_config(
             &self,
             request: tonic::Request<super::CreateConfigRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateConfigResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::CreateConfigResponse>, tonic::Status>;
         async fn remove_config(
             &self,
             request: tonic::Request<super::RemoveConfigRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveConfigResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::RemoveConfigResponse>, tonic::Status>;
         async fn get_extension(
             &self,
             request: tonic::Request<super::GetExtensionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetExtensionResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::GetExtensionResponse>, tonic::Status>;
         async fn create_extension(
             &self,
             request: tonic::Request<super::CreateExtensionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateExtensionResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::CreateExtensionResponse>, tonic::Status>;
         async fn remove_extension(
             &self,
             request: tonic::Request<super::RemoveExtensionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveExtensionResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::RemoveExtensionResponse>, tonic::Status>;
         async fn get_resource(
             &self,
             request: tonic::Request<super::GetResourceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetResourceResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::GetResourceResponse>, tonic::Status>;
         async fn update_resource(
             &self,
             request: tonic::Request<super::UpdateResourceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateResourceResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::UpdateResourceResponse>, tonic::Status>;
         async fn list_resources(
             &self,
             request: tonic::Request<super::ListResourcesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListResourcesResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ListResourcesResponse>, tonic::Status>;
         async fn create_resource(
             &self,
             request: tonic::Request<super::CreateResourceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateResourceResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::CreateResourceResponse>, tonic::Status>;
         async fn remove_resource(
             &self,
             request: tonic::Request<super::RemoveResourceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveResourceResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::RemoveResourceResponse>, tonic::Status>;
         async fn create_volume(
             &self,
             request: tonic::Request<super::CreateVolumeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateVolumeResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::CreateVolumeResponse>, tonic::Status>;
         async fn get_volume(
             &self,
             request: tonic::Request<super::GetVolumeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetVolumeResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::GetVolumeResponse>, tonic::Status>;
         async fn update_volume(
             &self,
             request: tonic::Request<super::UpdateVolumeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateVolumeResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::UpdateVolumeResponse>, tonic::Status>;
         async fn list_volumes(
             &self,
             request: tonic::Request<super::ListVolumesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListVolumesResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ListVolumesResponse>, tonic::Status>;
         async fn remove_volume(
             &self,
             request: tonic::Request<super::RemoveVolumeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveVolumeResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::RemoveVolumeResponse>, tonic::Status>;
     }
     /// For managers alone.
     #[derive(Debug)]
-    pub struct ControlServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> ControlServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for ControlServer<T>
+    pub struct ControlServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(ControlServer);
+    impl<T, B> Service<http::Request<B>> for ControlServer<T>
     where
         T: Control,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/docker.swarmkit.v1.Control/GetNode" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetNodeSvc<T: Control>(pub Arc<T>);
-                    impl<T: Control> tonic::server::UnaryService<super::GetNodeRequest>
-                    for GetNodeSvc<T> {
-                        type Response = super::GetNodeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetNodeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::get_node(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetNodeSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::get_node(service, call))
                 }
                 "/docker.swarmkit.v1.Control/ListNodes" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListNodesSvc<T: Control>(pub Arc<T>);
-                    impl<T: Control> tonic::server::UnaryService<super::ListNodesRequest>
-                    for ListNodesSvc<T> {
-                        type Response = super::ListNodesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListNodesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::list_nodes(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListNodesSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::list_nodes(service, call))
                 }
                 "/docker.swarmkit.v1.Control/UpdateNode" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateNodeSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::UpdateNodeRequest>
-                    for UpdateNodeSvc<T> {
-                        type Response = super::UpdateNodeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpdateNodeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::update_node(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateNodeSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::update_node(service, call))
                 }
                 "/docker.swarmkit.v1.Control/RemoveNode" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveNodeSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::RemoveNodeRequest>
-                    for RemoveNodeSvc<T> {
-                        type Response = super::RemoveNodeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveNodeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::remove_node(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveNodeSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::remove_node(service, call))
                 }
                 "/docker.swarmkit.v1.Control/GetTask" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetTaskSvc<T: Control>(pub Arc<T>);
-                    impl<T: Control> tonic::server::UnaryService<super::GetTaskRequest>
-                    for GetTaskSvc<T> {
-                        type Response = super::GetTaskResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetTaskRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::get_task(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetTaskSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::get_task(service, call))
                 }
                 "/docker.swarmkit.v1.Control/ListTasks" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListTasksSvc<T: Control>(pub Arc<T>);
-                    impl<T: Control> tonic::server::UnaryService<super::ListTasksRequest>
-                    for ListTasksSvc<T> {
-                        type Response = super::ListTasksResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListTasksRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::list_tasks(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListTasksSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::list_tasks(service, call))
                 }
                 "/docker.swarmkit.v1.Control/RemoveTask" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveTaskSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::RemoveTaskRequest>
-                    for RemoveTaskSvc<T> {
-                        type Response = super::RemoveTaskResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveTaskRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::remove_task(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveTaskSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::remove_task(service, call))
                 }
                 "/docker.swarmkit.v1.Control/GetService" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetServiceSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::GetServiceRequest>
-                    for GetServiceSvc<T> {
-                        type Response = super::GetServiceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetServiceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::get_service(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetServiceSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::get_service(service, call))
                 }
                 "/docker.swarmkit.v1.Control/ListServices" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListServicesSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::ListServicesRequest>
-                    for ListServicesSvc<T> {
-                        type Response = super::ListServicesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListServicesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::list_services(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListServicesSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::list_services(service, call))
                 }
                 "/docker.swarmkit.v1.Control/CreateService" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateServiceSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::CreateServiceRequest>
-                    for CreateServiceSvc<T> {
-                        type Response = super::CreateServiceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateServiceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::create_service(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateServiceSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::create_service(service, call))
                 }
                 "/docker.swarmkit.v1.Control/UpdateService" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateServiceSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::UpdateServiceRequest>
-                    for UpdateServiceSvc<T> {
-                        type Response = super::UpdateServiceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpdateServiceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::update_service(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateServiceSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::update_service(service, call))
                 }
                 "/docker.swarmkit.v1.Control/RemoveService" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveServiceSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::RemoveServiceRequest>
-                    for RemoveServiceSvc<T> {
-                        type Response = super::RemoveServiceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveServiceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::remove_service(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveServiceSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::remove_service(service, call))
                 }
                 "/docker.swarmkit.v1.Control/ListServiceStatuses" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListServiceStatusesSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::ListServiceStatusesRequest>
-                    for ListServiceStatusesSvc<T> {
-                        type Response = super::ListServiceStatusesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListServiceStatusesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::list_service_statuses(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListServiceStatusesSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::list_service_statuses(service, call),
+                        )
                 }
                 "/docker.swarmkit.v1.Control/GetNetwork" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetNetworkSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::GetNetworkRequest>
-                    for GetNetworkSvc<T> {
-                        type Response = super::GetNetworkResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetNetworkRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::get_network(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetNetworkSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::get_network(service, call))
                 }
                 "/docker.swarmkit.v1.Control/ListNetworks" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListNetworksSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::ListNetworksRequest>
-                    for ListNetworksSvc<T> {
-                        type Response = super::ListNetworksResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListNetworksRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::list_networks(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListNetworksSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::list_networks(service, call))
                 }
                 "/docker.swarmkit.v1.Control/CreateNetwork" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateNetworkSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::CreateNetworkRequest>
-                    for CreateNetworkSvc<T> {
-                        type Response = super::CreateNetworkResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateNetworkRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::create_network(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateNetworkSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::create_network(service, call))
                 }
                 "/docker.swarmkit.v1.Control/RemoveNetwork" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveNetworkSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::RemoveNetworkRequest>
-                    for RemoveNetworkSvc<T> {
-                        type Response = super::RemoveNetworkResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveNetworkRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::remove_network(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveNetworkSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::remove_network(service, call))
                 }
                 "/docker.swarmkit.v1.Control/GetCluster" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetClusterSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::GetClusterRequest>
-                    for GetClusterSvc<T> {
-                        type Response = super::GetClusterResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetClusterRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::get_cluster(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetClusterSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::get_cluster(service, call))
                 }
                 "/docker.swarmkit.v1.Control/ListClusters" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListClustersSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::ListClustersRequest>
-                    for ListClustersSvc<T> {
-                        type Response = super::ListClustersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListClustersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::list_clusters(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListClustersSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::list_clusters(service, call))
                 }
                 "/docker.swarmkit.v1.Control/UpdateCluster" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateClusterSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::UpdateClusterRequest>
-                    for UpdateClusterSvc<T> {
-                        type Response = super::UpdateClusterResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpdateClusterRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::update_cluster(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateClusterSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::update_cluster(service, call))
                 }
                 "/docker.swarmkit.v1.Control/GetSecret" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSecretSvc<T: Control>(pub Arc<T>);
-                    impl<T: Control> tonic::server::UnaryService<super::GetSecretRequest>
-                    for GetSecretSvc<T> {
-                        type Response = super::GetSecretResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetSecretRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::get_secret(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSecretSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::get_secret(service, call))
                 }
                 "/docker.swarmkit.v1.Control/UpdateSecret" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateSecretSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::UpdateSecretRequest>
-                    for UpdateSecretSvc<T> {
-                        type Response = super::UpdateSecretResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpdateSecretRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::update_secret(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateSecretSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::update_secret(service, call))
                 }
                 "/docker.swarmkit.v1.Control/ListSecrets" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSecretsSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::ListSecretsRequest>
-                    for ListSecretsSvc<T> {
-                        type Response = super::ListSecretsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListSecretsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::list_secrets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSecretsSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::list_secrets(service, call))
                 }
                 "/docker.swarmkit.v1.Control/CreateSecret" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateSecretSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::CreateSecretRequest>
-                    for CreateSecretSvc<T> {
-                        type Response = super::CreateSecretResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateSecretRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::create_secret(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateSecretSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::create_secret(service, call))
                 }
                 "/docker.swarmkit.v1.Control/RemoveSecret" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveSecretSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::RemoveSecretRequest>
-                    for RemoveSecretSvc<T> {
-                        type Response = super::RemoveSecretResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveSecretRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::remove_secret(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveSecretSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::remove_secret(service, call))
                 }
                 "/docker.swarmkit.v1.Control/GetConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetConfigSvc<T: Control>(pub Arc<T>);
-                    impl<T: Control> tonic::server::UnaryService<super::GetConfigRequest>
-                    for GetConfigSvc<T> {
-                        type Response = super::GetConfigResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetConfigRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::get_config(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetConfigSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::get_config(service, call))
                 }
                 "/docker.swarmkit.v1.Control/UpdateConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateConfigSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::UpdateConfigRequest>
-                    for UpdateConfigSvc<T> {
-                        type Response = super::UpdateConfigResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpdateConfigRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::update_config(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateConfigSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::update_config(service, call))
                 }
                 "/docker.swarmkit.v1.Control/ListConfigs" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListConfigsSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::ListConfigsRequest>
-                    for ListConfigsSvc<T> {
-                        type Response = super::ListConfigsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListConfigsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::list_configs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListConfigsSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::list_configs(service, call))
                 }
                 "/docker.swarmkit.v1.Control/CreateConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateConfigSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::CreateConfigRequest>
-                    for CreateConfigSvc<T> {
-                        type Response = super::CreateConfigResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateConfigRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::create_config(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateConfigSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::create_config(service, call))
                 }
                 "/docker.swarmkit.v1.Control/RemoveConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveConfigSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::RemoveConfigRequest>
-                    for RemoveConfigSvc<T> {
-                        type Response = super::RemoveConfigResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveConfigRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::remove_config(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveConfigSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::remove_config(service, call))
                 }
                 "/docker.swarmkit.v1.Control/GetExtension" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetExtensionSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::GetExtensionRequest>
-                    for GetExtensionSvc<T> {
-                        type Response = super::GetExtensionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetExtensionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::get_extension(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetExtensionSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::get_extension(service, call))
                 }
                 "/docker.swarmkit.v1.Control/CreateExtension" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateExtensionSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::CreateExtensionRequest>
-                    for CreateExtensionSvc<T> {
-                        type Response = super::CreateExtensionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateExtensionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::create_extension(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateExtensionSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::create_extension(service, call),
+                        )
                 }
                 "/docker.swarmkit.v1.Control/RemoveExtension" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveExtensionSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::RemoveExtensionRequest>
-                    for RemoveExtensionSvc<T> {
-                        type Response = super::RemoveExtensionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveExtensionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::remove_extension(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveExtensionSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::remove_extension(service, call),
+                        )
                 }
                 "/docker.swarmkit.v1.Control/GetResource" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetResourceSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::GetResourceRequest>
-                    for GetResourceSvc<T> {
-                        type Response = super::GetResourceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetResourceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::get_resource(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetResourceSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::get_resource(service, call))
                 }
                 "/docker.swarmkit.v1.Control/UpdateResource" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateResourceSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::UpdateResourceRequest>
-                    for UpdateResourceSvc<T> {
-                        type Response = super::UpdateResourceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpdateResourceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::update_resource(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateResourceSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::update_resource(service, call),
+                        )
                 }
                 "/docker.swarmkit.v1.Control/ListResources" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListResourcesSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::ListResourcesRequest>
-                    for ListResourcesSvc<T> {
-                        type Response = super::ListResourcesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListResourcesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::list_resources(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListResourcesSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::list_resources(service, call))
                 }
                 "/docker.swarmkit.v1.Control/CreateResource" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateResourceSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::CreateResourceRequest>
-                    for CreateResourceSvc<T> {
-                        type Response = super::CreateResourceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateResourceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::create_resource(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateResourceSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::create_resource(service, call),
+                        )
                 }
                 "/docker.swarmkit.v1.Control/RemoveResource" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveResourceSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::RemoveResourceRequest>
-                    for RemoveResourceSvc<T> {
-                        type Response = super::RemoveResourceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveResourceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::remove_resource(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveResourceSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::remove_resource(service, call),
+                        )
                 }
                 "/docker.swarmkit.v1.Control/CreateVolume" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateVolumeSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::CreateVolumeRequest>
-                    for CreateVolumeSvc<T> {
-                        type Response = super::CreateVolumeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateVolumeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::create_volume(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateVolumeSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::create_volume(service, call))
                 }
                 "/docker.swarmkit.v1.Control/GetVolume" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetVolumeSvc<T: Control>(pub Arc<T>);
-                    impl<T: Control> tonic::server::UnaryService<super::GetVolumeRequest>
-                    for GetVolumeSvc<T> {
-                        type Response = super::GetVolumeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetVolumeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::get_volume(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetVolumeSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::get_volume(service, call))
                 }
                 "/docker.swarmkit.v1.Control/UpdateVolume" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateVolumeSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::UpdateVolumeRequest>
-                    for UpdateVolumeSvc<T> {
-                        type Response = super::UpdateVolumeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpdateVolumeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::update_volume(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateVolumeSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::update_volume(service, call))
                 }
                 "/docker.swarmkit.v1.Control/ListVolumes" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListVolumesSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::ListVolumesRequest>
-                    for ListVolumesSvc<T> {
-                        type Response = super::ListVolumesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListVolumesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::list_volumes(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListVolumesSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::list_volumes(service, call))
                 }
                 "/docker.swarmkit.v1.Control/RemoveVolume" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveVolumeSvc<T: Control>(pub Arc<T>);
-                    impl<
-                        T: Control,
-                    > tonic::server::UnaryService<super::RemoveVolumeRequest>
-                    for RemoveVolumeSvc<T> {
-                        type Response = super::RemoveVolumeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveVolumeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Control>::remove_volume(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveVolumeSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::remove_volume(service, call))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for ControlServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.Control";
-    impl<T> tonic::server::NamedService for ControlServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7872,710 +4742,224 @@ pub mod assignments_message {
         }
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(SessionRequest);
+crate::grpc::impl_wire!(SessionMessage);
+crate::grpc::impl_wire!(HeartbeatRequest);
+crate::grpc::impl_wire!(HeartbeatResponse);
+crate::grpc::impl_wire!(UpdateTaskStatusRequest);
+crate::grpc::impl_wire!(UpdateTaskStatusResponse);
+crate::grpc::impl_wire!(UpdateVolumeStatusRequest);
+crate::grpc::impl_wire!(UpdateVolumeStatusResponse);
+crate::grpc::impl_wire!(TasksRequest);
+crate::grpc::impl_wire!(TasksMessage);
+crate::grpc::impl_wire!(AssignmentsRequest);
+crate::grpc::impl_wire!(AssignmentsMessage);
+/// The client of `Dispatcher`.
 pub mod dispatcher_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
     /// For nodes with a certificate. A caller only ever sees and reports its own node.
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct DispatcherClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl DispatcherClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(DispatcherClient);
     impl<T> DispatcherClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> DispatcherClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            DispatcherClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         pub async fn session(
             &mut self,
             request: impl tonic::IntoRequest<super::SessionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::SessionMessage>>,
+        ) -> Result<
+            tonic::Response<tonic::Streaming<super::SessionMessage>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .server_streaming(
+                    "/docker.swarmkit.v1.Dispatcher/Session",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Dispatcher/Session",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Dispatcher", "Session"));
-            self.inner.server_streaming(req, path, codec).await
         }
         pub async fn heartbeat(
             &mut self,
             request: impl tonic::IntoRequest<super::HeartbeatRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HeartbeatResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::HeartbeatResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Dispatcher/Heartbeat",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Dispatcher/Heartbeat",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Dispatcher", "Heartbeat"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn update_task_status(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateTaskStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateTaskStatusResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::UpdateTaskStatusResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Dispatcher/UpdateTaskStatus",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Dispatcher/UpdateTaskStatus",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("docker.swarmkit.v1.Dispatcher", "UpdateTaskStatus"),
-                );
-            self.inner.unary(req, path, codec).await
         }
         pub async fn update_volume_status(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateVolumeStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateVolumeStatusResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::UpdateVolumeStatusResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Dispatcher/UpdateVolumeStatus",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Dispatcher/UpdateVolumeStatus",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "docker.swarmkit.v1.Dispatcher",
-                        "UpdateVolumeStatus",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
         }
         /// Kept for agents that do not know Assignments.
         pub async fn tasks(
             &mut self,
             request: impl tonic::IntoRequest<super::TasksRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::TasksMessage>>,
+        ) -> Result<
+            tonic::Response<tonic::Streaming<super::TasksMessage>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .server_streaming(
+                    "/docker.swarmkit.v1.Dispatcher/Tasks",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Dispatcher/Tasks",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Dispatcher", "Tasks"));
-            self.inner.server_streaming(req, path, codec).await
         }
         pub async fn assignments(
             &mut self,
             request: impl tonic::IntoRequest<super::AssignmentsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::AssignmentsMessage>>,
+        ) -> Result<
+            tonic::Response<tonic::Streaming<super::AssignmentsMessage>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .server_streaming(
+                    "/docker.swarmkit.v1.Dispatcher/Assignments",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Dispatcher/Assignments",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Dispatcher", "Assignments"));
-            self.inner.server_streaming(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Dispatcher`.
 pub mod dispatcher_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with DispatcherServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.Dispatcher";
+    /// The methods that a [`DispatcherServer`] calls.
     #[async_trait]
-    pub trait Dispatcher: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the Session method.
-        type SessionStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::SessionMessage, tonic::Status>,
+    pub trait Dispatcher: Send + Sync + 'static {
+        /// The responses of `session`.
+        type SessionStream: tokio_stream::Stream<
+                Item = Result<super::SessionMessage, tonic::Status>,
             >
-            + std::marker::Send
+            + Send
             + 'static;
         async fn session(
             &self,
             request: tonic::Request<super::SessionRequest>,
-        ) -> std::result::Result<tonic::Response<Self::SessionStream>, tonic::Status>;
+        ) -> Result<tonic::Response<Self::SessionStream>, tonic::Status>;
         async fn heartbeat(
             &self,
             request: tonic::Request<super::HeartbeatRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HeartbeatResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::HeartbeatResponse>, tonic::Status>;
         async fn update_task_status(
             &self,
             request: tonic::Request<super::UpdateTaskStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateTaskStatusResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::UpdateTaskStatusResponse>, tonic::Status>;
         async fn update_volume_status(
             &self,
             request: tonic::Request<super::UpdateVolumeStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UpdateVolumeStatusResponse>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the Tasks method.
-        type TasksStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::TasksMessage, tonic::Status>,
+        ) -> Result<tonic::Response<super::UpdateVolumeStatusResponse>, tonic::Status>;
+        /// The responses of `tasks`.
+        type TasksStream: tokio_stream::Stream<
+                Item = Result<super::TasksMessage, tonic::Status>,
             >
-            + std::marker::Send
+            + Send
             + 'static;
         /// Kept for agents that do not know Assignments.
         async fn tasks(
             &self,
             request: tonic::Request<super::TasksRequest>,
-        ) -> std::result::Result<tonic::Response<Self::TasksStream>, tonic::Status>;
-        /// Server streaming response type for the Assignments method.
-        type AssignmentsStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::AssignmentsMessage, tonic::Status>,
+        ) -> Result<tonic::Response<Self::TasksStream>, tonic::Status>;
+        /// The responses of `assignments`.
+        type AssignmentsStream: tokio_stream::Stream<
+                Item = Result<super::AssignmentsMessage, tonic::Status>,
             >
-            + std::marker::Send
+            + Send
             + 'static;
         async fn assignments(
             &self,
             request: tonic::Request<super::AssignmentsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<Self::AssignmentsStream>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<Self::AssignmentsStream>, tonic::Status>;
     }
     /// For nodes with a certificate. A caller only ever sees and reports its own node.
     #[derive(Debug)]
-    pub struct DispatcherServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> DispatcherServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for DispatcherServer<T>
+    pub struct DispatcherServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(DispatcherServer);
+    impl<T, B> Service<http::Request<B>> for DispatcherServer<T>
     where
         T: Dispatcher,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/docker.swarmkit.v1.Dispatcher/Session" => {
-                    #[allow(non_camel_case_types)]
-                    struct SessionSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::ServerStreamingService<super::SessionRequest>
-                    for SessionSvc<T> {
-                        type Response = super::SessionMessage;
-                        type ResponseStream = T::SessionStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SessionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::session(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SessionSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .server_streaming(
+                            request,
+                            |service, call| T::session(service, call),
+                        )
                 }
                 "/docker.swarmkit.v1.Dispatcher/Heartbeat" => {
-                    #[allow(non_camel_case_types)]
-                    struct HeartbeatSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::UnaryService<super::HeartbeatRequest>
-                    for HeartbeatSvc<T> {
-                        type Response = super::HeartbeatResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HeartbeatRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::heartbeat(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HeartbeatSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::heartbeat(service, call))
                 }
                 "/docker.swarmkit.v1.Dispatcher/UpdateTaskStatus" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateTaskStatusSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::UnaryService<super::UpdateTaskStatusRequest>
-                    for UpdateTaskStatusSvc<T> {
-                        type Response = super::UpdateTaskStatusResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpdateTaskStatusRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::update_task_status(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateTaskStatusSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::update_task_status(service, call),
+                        )
                 }
                 "/docker.swarmkit.v1.Dispatcher/UpdateVolumeStatus" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateVolumeStatusSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::UnaryService<super::UpdateVolumeStatusRequest>
-                    for UpdateVolumeStatusSvc<T> {
-                        type Response = super::UpdateVolumeStatusResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpdateVolumeStatusRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::update_volume_status(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateVolumeStatusSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::update_volume_status(service, call),
+                        )
                 }
                 "/docker.swarmkit.v1.Dispatcher/Tasks" => {
-                    #[allow(non_camel_case_types)]
-                    struct TasksSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::ServerStreamingService<super::TasksRequest>
-                    for TasksSvc<T> {
-                        type Response = super::TasksMessage;
-                        type ResponseStream = T::TasksStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TasksRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::tasks(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = TasksSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .server_streaming(
+                            request,
+                            |service, call| T::tasks(service, call),
+                        )
                 }
                 "/docker.swarmkit.v1.Dispatcher/Assignments" => {
-                    #[allow(non_camel_case_types)]
-                    struct AssignmentsSvc<T: Dispatcher>(pub Arc<T>);
-                    impl<
-                        T: Dispatcher,
-                    > tonic::server::ServerStreamingService<super::AssignmentsRequest>
-                    for AssignmentsSvc<T> {
-                        type Response = super::AssignmentsMessage;
-                        type ResponseStream = T::AssignmentsStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AssignmentsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Dispatcher>::assignments(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AssignmentsSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .server_streaming(
+                            request,
+                            |service, call| T::assignments(service, call),
+                        )
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for DispatcherServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.Dispatcher";
-    impl<T> tonic::server::NamedService for DispatcherServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8630,303 +5014,70 @@ pub mod health_check_response {
         }
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(HealthCheckRequest);
+crate::grpc::impl_wire!(HealthCheckResponse);
+/// The client of `Health`.
 pub mod health_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct HealthClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl HealthClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(HealthClient);
     impl<T> HealthClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> HealthClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            HealthClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         pub async fn check(
             &mut self,
             request: impl tonic::IntoRequest<super::HealthCheckRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HealthCheckResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::HealthCheckResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Health/Check", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Health/Check",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Health", "Check"));
-            self.inner.unary(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Health`.
 pub mod health_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with HealthServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.Health";
+    /// The methods that a [`HealthServer`] calls.
     #[async_trait]
-    pub trait Health: std::marker::Send + std::marker::Sync + 'static {
+    pub trait Health: Send + Sync + 'static {
         async fn check(
             &self,
             request: tonic::Request<super::HealthCheckRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HealthCheckResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::HealthCheckResponse>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct HealthServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> HealthServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for HealthServer<T>
+    pub struct HealthServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(HealthServer);
+    impl<T, B> Service<http::Request<B>> for HealthServer<T>
     where
         T: Health,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/docker.swarmkit.v1.Health/Check" => {
-                    #[allow(non_camel_case_types)]
-                    struct CheckSvc<T: Health>(pub Arc<T>);
-                    impl<
-                        T: Health,
-                    > tonic::server::UnaryService<super::HealthCheckRequest>
-                    for CheckSvc<T> {
-                        type Response = super::HealthCheckResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HealthCheckRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Health>::check(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CheckSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::check(service, call))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for HealthServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.Health";
-    impl<T> tonic::server::NamedService for HealthServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9043,703 +5194,196 @@ impl LogStream {
         }
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(SubscribeLogsRequest);
+crate::grpc::impl_wire!(SubscribeLogsMessage);
+/// The client of `Logs`.
 pub mod logs_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct LogsClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl LogsClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(LogsClient);
     impl<T> LogsClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> LogsClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            LogsClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         pub async fn subscribe_logs(
             &mut self,
             request: impl tonic::IntoRequest<super::SubscribeLogsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::SubscribeLogsMessage>>,
+        ) -> Result<
+            tonic::Response<tonic::Streaming<super::SubscribeLogsMessage>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .server_streaming(
+                    "/docker.swarmkit.v1.Logs/SubscribeLogs",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Logs/SubscribeLogs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Logs", "SubscribeLogs"));
-            self.inner.server_streaming(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Logs`.
 pub mod logs_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with LogsServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.Logs";
+    /// The methods that a [`LogsServer`] calls.
     #[async_trait]
-    pub trait Logs: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the SubscribeLogs method.
-        type SubscribeLogsStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::SubscribeLogsMessage, tonic::Status>,
+    pub trait Logs: Send + Sync + 'static {
+        /// The responses of `subscribe_logs`.
+        type SubscribeLogsStream: tokio_stream::Stream<
+                Item = Result<super::SubscribeLogsMessage, tonic::Status>,
             >
-            + std::marker::Send
+            + Send
             + 'static;
         async fn subscribe_logs(
             &self,
             request: tonic::Request<super::SubscribeLogsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<Self::SubscribeLogsStream>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<Self::SubscribeLogsStream>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct LogsServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> LogsServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for LogsServer<T>
+    pub struct LogsServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(LogsServer);
+    impl<T, B> Service<http::Request<B>> for LogsServer<T>
     where
         T: Logs,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/docker.swarmkit.v1.Logs/SubscribeLogs" => {
-                    #[allow(non_camel_case_types)]
-                    struct SubscribeLogsSvc<T: Logs>(pub Arc<T>);
-                    impl<
-                        T: Logs,
-                    > tonic::server::ServerStreamingService<super::SubscribeLogsRequest>
-                    for SubscribeLogsSvc<T> {
-                        type Response = super::SubscribeLogsMessage;
-                        type ResponseStream = T::SubscribeLogsStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SubscribeLogsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Logs>::subscribe_logs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SubscribeLogsSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .server_streaming(
+                            request,
+                            |service, call| T::subscribe_logs(service, call),
+                        )
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for LogsServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.Logs";
-    impl<T> tonic::server::NamedService for LogsServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(ListenSubscriptionsRequest);
+crate::grpc::impl_wire!(SubscriptionMessage);
+crate::grpc::impl_wire!(PublishLogsMessage);
+crate::grpc::impl_wire!(PublishLogsResponse);
+/// The client of `LogBroker`.
 pub mod log_broker_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct LogBrokerClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl LogBrokerClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(LogBrokerClient);
     impl<T> LogBrokerClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> LogBrokerClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            LogBrokerClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         pub async fn listen_subscriptions(
             &mut self,
             request: impl tonic::IntoRequest<super::ListenSubscriptionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::SubscriptionMessage>>,
+        ) -> Result<
+            tonic::Response<tonic::Streaming<super::SubscriptionMessage>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .server_streaming(
+                    "/docker.swarmkit.v1.LogBroker/ListenSubscriptions",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.LogBroker/ListenSubscriptions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "docker.swarmkit.v1.LogBroker",
-                        "ListenSubscriptions",
-                    ),
-                );
-            self.inner.server_streaming(req, path, codec).await
         }
         pub async fn publish_logs(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
                 Message = super::PublishLogsMessage,
             >,
-        ) -> std::result::Result<
-            tonic::Response<super::PublishLogsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::PublishLogsResponse>, tonic::Status> {
+            self.caller
+                .client_streaming(
+                    "/docker.swarmkit.v1.LogBroker/PublishLogs",
+                    request
+                        .into_streaming_request()
+                        .map(crate::grpc::client::Requests::new),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.LogBroker/PublishLogs",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.LogBroker", "PublishLogs"));
-            self.inner.client_streaming(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `LogBroker`.
 pub mod log_broker_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with LogBrokerServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.LogBroker";
+    /// The methods that a [`LogBrokerServer`] calls.
     #[async_trait]
-    pub trait LogBroker: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the ListenSubscriptions method.
-        type ListenSubscriptionsStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::SubscriptionMessage, tonic::Status>,
+    pub trait LogBroker: Send + Sync + 'static {
+        /// The responses of `listen_subscriptions`.
+        type ListenSubscriptionsStream: tokio_stream::Stream<
+                Item = Result<super::SubscriptionMessage, tonic::Status>,
             >
-            + std::marker::Send
+            + Send
             + 'static;
         async fn listen_subscriptions(
             &self,
             request: tonic::Request<super::ListenSubscriptionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<Self::ListenSubscriptionsStream>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<Self::ListenSubscriptionsStream>, tonic::Status>;
         async fn publish_logs(
             &self,
             request: tonic::Request<tonic::Streaming<super::PublishLogsMessage>>,
-        ) -> std::result::Result<
-            tonic::Response<super::PublishLogsResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::PublishLogsResponse>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct LogBrokerServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> LogBrokerServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for LogBrokerServer<T>
+    pub struct LogBrokerServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(LogBrokerServer);
+    impl<T, B> Service<http::Request<B>> for LogBrokerServer<T>
     where
         T: LogBroker,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/docker.swarmkit.v1.LogBroker/ListenSubscriptions" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListenSubscriptionsSvc<T: LogBroker>(pub Arc<T>);
-                    impl<
-                        T: LogBroker,
-                    > tonic::server::ServerStreamingService<
-                        super::ListenSubscriptionsRequest,
-                    > for ListenSubscriptionsSvc<T> {
-                        type Response = super::SubscriptionMessage;
-                        type ResponseStream = T::ListenSubscriptionsStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListenSubscriptionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as LogBroker>::listen_subscriptions(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListenSubscriptionsSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .server_streaming(
+                            request,
+                            |service, call| T::listen_subscriptions(service, call),
+                        )
                 }
                 "/docker.swarmkit.v1.LogBroker/PublishLogs" => {
-                    #[allow(non_camel_case_types)]
-                    struct PublishLogsSvc<T: LogBroker>(pub Arc<T>);
-                    impl<
-                        T: LogBroker,
-                    > tonic::server::ClientStreamingService<super::PublishLogsMessage>
-                    for PublishLogsSvc<T> {
-                        type Response = super::PublishLogsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::PublishLogsMessage>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as LogBroker>::publish_logs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PublishLogsSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.client_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .client_streaming(
+                            request,
+                            |service, call| T::publish_logs(service, call),
+                        )
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for LogBrokerServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.LogBroker";
-    impl<T> tonic::server::NamedService for LogBrokerServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 /// A member of the group. It is also the context of a configuration change.
@@ -9874,123 +5518,38 @@ impl StoreActionKind {
         }
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(ProcessRaftMessageRequest);
+crate::grpc::impl_wire!(ProcessRaftMessageResponse);
+crate::grpc::impl_wire!(StreamRaftMessageRequest);
+crate::grpc::impl_wire!(StreamRaftMessageResponse);
+crate::grpc::impl_wire!(ResolveAddressRequest);
+crate::grpc::impl_wire!(ResolveAddressResponse);
+/// The client of `Raft`.
 pub mod raft_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
     /// Raft messages. Never passed on to the leader: each manager answers for itself.
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct RaftClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl RaftClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(RaftClient);
     impl<T> RaftClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> RaftClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            RaftClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         pub async fn process_raft_message(
             &mut self,
             request: impl tonic::IntoRequest<super::ProcessRaftMessageRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ProcessRaftMessageResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ProcessRaftMessageResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.Raft/ProcessRaftMessage",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Raft/ProcessRaftMessage",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("docker.swarmkit.v1.Raft", "ProcessRaftMessage"),
-                );
-            self.inner.unary(req, path, codec).await
         }
         /// One message in one or, for a snapshot, several parts.
         pub async fn stream_raft_message(
@@ -9998,705 +5557,179 @@ pub mod raft_client {
             request: impl tonic::IntoStreamingRequest<
                 Message = super::StreamRaftMessageRequest,
             >,
-        ) -> std::result::Result<
-            tonic::Response<super::StreamRaftMessageResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::StreamRaftMessageResponse>, tonic::Status> {
+            self.caller
+                .client_streaming(
+                    "/docker.swarmkit.v1.Raft/StreamRaftMessage",
+                    request
+                        .into_streaming_request()
+                        .map(crate::grpc::client::Requests::new),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Raft/StreamRaftMessage",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Raft", "StreamRaftMessage"));
-            self.inner.client_streaming(req, path, codec).await
         }
         pub async fn resolve_address(
             &mut self,
             request: impl tonic::IntoRequest<super::ResolveAddressRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ResolveAddressResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ResolveAddressResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.Raft/ResolveAddress", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Raft/ResolveAddress",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Raft", "ResolveAddress"));
-            self.inner.unary(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Raft`.
 pub mod raft_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with RaftServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.Raft";
+    /// The methods that a [`RaftServer`] calls.
     #[async_trait]
-    pub trait Raft: std::marker::Send + std::marker::Sync + 'static {
+    pub trait Raft: Send + Sync + 'static {
         async fn process_raft_message(
             &self,
             request: tonic::Request<super::ProcessRaftMessageRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ProcessRaftMessageResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ProcessRaftMessageResponse>, tonic::Status>;
         /// One message in one or, for a snapshot, several parts.
         async fn stream_raft_message(
             &self,
             request: tonic::Request<tonic::Streaming<super::StreamRaftMessageRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<super::StreamRaftMessageResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::StreamRaftMessageResponse>, tonic::Status>;
         async fn resolve_address(
             &self,
             request: tonic::Request<super::ResolveAddressRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ResolveAddressResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ResolveAddressResponse>, tonic::Status>;
     }
     /// Raft messages. Never passed on to the leader: each manager answers for itself.
     #[derive(Debug)]
-    pub struct RaftServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> RaftServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for RaftServer<T>
+    pub struct RaftServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(RaftServer);
+    impl<T, B> Service<http::Request<B>> for RaftServer<T>
     where
         T: Raft,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/docker.swarmkit.v1.Raft/ProcessRaftMessage" => {
-                    #[allow(non_camel_case_types)]
-                    struct ProcessRaftMessageSvc<T: Raft>(pub Arc<T>);
-                    impl<
-                        T: Raft,
-                    > tonic::server::UnaryService<super::ProcessRaftMessageRequest>
-                    for ProcessRaftMessageSvc<T> {
-                        type Response = super::ProcessRaftMessageResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ProcessRaftMessageRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Raft>::process_raft_message(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ProcessRaftMessageSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::process_raft_message(service, call),
+                        )
                 }
                 "/docker.swarmkit.v1.Raft/StreamRaftMessage" => {
-                    #[allow(non_camel_case_types)]
-                    struct StreamRaftMessageSvc<T: Raft>(pub Arc<T>);
-                    impl<
-                        T: Raft,
-                    > tonic::server::ClientStreamingService<
-                        super::StreamRaftMessageRequest,
-                    > for StreamRaftMessageSvc<T> {
-                        type Response = super::StreamRaftMessageResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::StreamRaftMessageRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Raft>::stream_raft_message(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = StreamRaftMessageSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.client_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .client_streaming(
+                            request,
+                            |service, call| T::stream_raft_message(service, call),
+                        )
                 }
                 "/docker.swarmkit.v1.Raft/ResolveAddress" => {
-                    #[allow(non_camel_case_types)]
-                    struct ResolveAddressSvc<T: Raft>(pub Arc<T>);
-                    impl<
-                        T: Raft,
-                    > tonic::server::UnaryService<super::ResolveAddressRequest>
-                    for ResolveAddressSvc<T> {
-                        type Response = super::ResolveAddressResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ResolveAddressRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Raft>::resolve_address(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ResolveAddressSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::resolve_address(service, call),
+                        )
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for RaftServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.Raft";
-    impl<T> tonic::server::NamedService for RaftServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(JoinRequest);
+crate::grpc::impl_wire!(JoinResponse);
+crate::grpc::impl_wire!(LeaveRequest);
+crate::grpc::impl_wire!(LeaveResponse);
+/// The client of `RaftMembership`.
 pub mod raft_membership_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
     /// Changes of the raft group, made by the leader.
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct RaftMembershipClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl RaftMembershipClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(RaftMembershipClient);
     impl<T> RaftMembershipClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> RaftMembershipClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            RaftMembershipClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         pub async fn join(
             &mut self,
             request: impl tonic::IntoRequest<super::JoinRequest>,
-        ) -> std::result::Result<tonic::Response<super::JoinResponse>, tonic::Status> {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::JoinResponse>, tonic::Status> {
+            self.caller
+                .unary("/docker.swarmkit.v1.RaftMembership/Join", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.RaftMembership/Join",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.RaftMembership", "Join"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn leave(
             &mut self,
             request: impl tonic::IntoRequest<super::LeaveRequest>,
-        ) -> std::result::Result<tonic::Response<super::LeaveResponse>, tonic::Status> {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::LeaveResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.RaftMembership/Leave",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.RaftMembership/Leave",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.RaftMembership", "Leave"));
-            self.inner.unary(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `RaftMembership`.
 pub mod raft_membership_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with RaftMembershipServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.RaftMembership";
+    /// The methods that a [`RaftMembershipServer`] calls.
     #[async_trait]
-    pub trait RaftMembership: std::marker::Send + std::marker::Sync + 'static {
+    pub trait RaftMembership: Send + Sync + 'static {
         async fn join(
             &self,
             request: tonic::Request<super::JoinRequest>,
-        ) -> std::result::Result<tonic::Response<super::JoinResponse>, tonic::Status>;
+        ) -> Result<tonic::Response<super::JoinResponse>, tonic::Status>;
         async fn leave(
             &self,
             request: tonic::Request<super::LeaveRequest>,
-        ) -> std::result::Result<tonic::Response<super::LeaveResponse>, tonic::Status>;
+        ) -> Result<tonic::Response<super::LeaveResponse>, tonic::Status>;
     }
     /// Changes of the raft group, made by the leader.
     #[derive(Debug)]
-    pub struct RaftMembershipServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> RaftMembershipServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for RaftMembershipServer<T>
+    pub struct RaftMembershipServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(RaftMembershipServer);
+    impl<T, B> Service<http::Request<B>> for RaftMembershipServer<T>
     where
         T: RaftMembership,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/docker.swarmkit.v1.RaftMembership/Join" => {
-                    #[allow(non_camel_case_types)]
-                    struct JoinSvc<T: RaftMembership>(pub Arc<T>);
-                    impl<
-                        T: RaftMembership,
-                    > tonic::server::UnaryService<super::JoinRequest> for JoinSvc<T> {
-                        type Response = super::JoinResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::JoinRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as RaftMembership>::join(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = JoinSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::join(service, call))
                 }
                 "/docker.swarmkit.v1.RaftMembership/Leave" => {
-                    #[allow(non_camel_case_types)]
-                    struct LeaveSvc<T: RaftMembership>(pub Arc<T>);
-                    impl<
-                        T: RaftMembership,
-                    > tonic::server::UnaryService<super::LeaveRequest> for LeaveSvc<T> {
-                        type Response = super::LeaveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LeaveRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as RaftMembership>::leave(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = LeaveSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::leave(service, call))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for RaftMembershipServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.RaftMembership";
-    impl<T> tonic::server::NamedService for RaftMembershipServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -10718,391 +5751,95 @@ pub struct DetachNetworkRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DetachNetworkResponse {}
-/// Generated client implementations.
+crate::grpc::impl_wire!(AttachNetworkRequest);
+crate::grpc::impl_wire!(AttachNetworkResponse);
+crate::grpc::impl_wire!(DetachNetworkRequest);
+crate::grpc::impl_wire!(DetachNetworkResponse);
+/// The client of `ResourceAllocator`.
 pub mod resource_allocator_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct ResourceAllocatorClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl ResourceAllocatorClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(ResourceAllocatorClient);
     impl<T> ResourceAllocatorClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> ResourceAllocatorClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            ResourceAllocatorClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         pub async fn attach_network(
             &mut self,
             request: impl tonic::IntoRequest<super::AttachNetworkRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AttachNetworkResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::AttachNetworkResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.ResourceAllocator/AttachNetwork",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.ResourceAllocator/AttachNetwork",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "docker.swarmkit.v1.ResourceAllocator",
-                        "AttachNetwork",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
         }
         pub async fn detach_network(
             &mut self,
             request: impl tonic::IntoRequest<super::DetachNetworkRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DetachNetworkResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::DetachNetworkResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/docker.swarmkit.v1.ResourceAllocator/DetachNetwork",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.ResourceAllocator/DetachNetwork",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "docker.swarmkit.v1.ResourceAllocator",
-                        "DetachNetwork",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `ResourceAllocator`.
 pub mod resource_allocator_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with ResourceAllocatorServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.ResourceAllocator";
+    /// The methods that a [`ResourceAllocatorServer`] calls.
     #[async_trait]
-    pub trait ResourceAllocator: std::marker::Send + std::marker::Sync + 'static {
+    pub trait ResourceAllocator: Send + Sync + 'static {
         async fn attach_network(
             &self,
             request: tonic::Request<super::AttachNetworkRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AttachNetworkResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::AttachNetworkResponse>, tonic::Status>;
         async fn detach_network(
             &self,
             request: tonic::Request<super::DetachNetworkRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DetachNetworkResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::DetachNetworkResponse>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct ResourceAllocatorServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> ResourceAllocatorServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for ResourceAllocatorServer<T>
+    pub struct ResourceAllocatorServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(ResourceAllocatorServer);
+    impl<T, B> Service<http::Request<B>> for ResourceAllocatorServer<T>
     where
         T: ResourceAllocator,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/docker.swarmkit.v1.ResourceAllocator/AttachNetwork" => {
-                    #[allow(non_camel_case_types)]
-                    struct AttachNetworkSvc<T: ResourceAllocator>(pub Arc<T>);
-                    impl<
-                        T: ResourceAllocator,
-                    > tonic::server::UnaryService<super::AttachNetworkRequest>
-                    for AttachNetworkSvc<T> {
-                        type Response = super::AttachNetworkResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AttachNetworkRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ResourceAllocator>::attach_network(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AttachNetworkSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::attach_network(service, call))
                 }
                 "/docker.swarmkit.v1.ResourceAllocator/DetachNetwork" => {
-                    #[allow(non_camel_case_types)]
-                    struct DetachNetworkSvc<T: ResourceAllocator>(pub Arc<T>);
-                    impl<
-                        T: ResourceAllocator,
-                    > tonic::server::UnaryService<super::DetachNetworkRequest>
-                    for DetachNetworkSvc<T> {
-                        type Response = super::DetachNetworkResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DetachNetworkRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ResourceAllocator>::detach_network(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DetachNetworkSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::detach_network(service, call))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for ResourceAllocatorServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.ResourceAllocator";
-    impl<T> tonic::server::NamedService for ResourceAllocatorServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 /// Every object of the store, table by table.
@@ -11350,306 +6087,85 @@ impl WatchActionKind {
         }
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(WatchRequest);
+crate::grpc::impl_wire!(WatchMessage);
+/// The client of `Watch`.
 pub mod watch_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct WatchClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl WatchClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(WatchClient);
     impl<T> WatchClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> WatchClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            WatchClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         pub async fn watch(
             &mut self,
             request: impl tonic::IntoRequest<super::WatchRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::WatchMessage>>,
+        ) -> Result<
+            tonic::Response<tonic::Streaming<super::WatchMessage>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .server_streaming(
+                    "/docker.swarmkit.v1.Watch/Watch",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/docker.swarmkit.v1.Watch/Watch",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("docker.swarmkit.v1.Watch", "Watch"));
-            self.inner.server_streaming(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Watch`.
 pub mod watch_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with WatchServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.Watch";
+    /// The methods that a [`WatchServer`] calls.
     #[async_trait]
-    pub trait Watch: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the Watch method.
-        type WatchStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::WatchMessage, tonic::Status>,
+    pub trait Watch: Send + Sync + 'static {
+        /// The responses of `watch`.
+        type WatchStream: tokio_stream::Stream<
+                Item = Result<super::WatchMessage, tonic::Status>,
             >
-            + std::marker::Send
+            + Send
             + 'static;
         async fn watch(
             &self,
             request: tonic::Request<super::WatchRequest>,
-        ) -> std::result::Result<tonic::Response<Self::WatchStream>, tonic::Status>;
+        ) -> Result<tonic::Response<Self::WatchStream>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct WatchServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> WatchServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for WatchServer<T>
+    pub struct WatchServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(WatchServer);
+    impl<T, B> Service<http::Request<B>> for WatchServer<T>
     where
         T: Watch,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/docker.swarmkit.v1.Watch/Watch" => {
-                    #[allow(non_camel_case_types)]
-                    struct WatchSvc<T: Watch>(pub Arc<T>);
-                    impl<
-                        T: Watch,
-                    > tonic::server::ServerStreamingService<super::WatchRequest>
-                    for WatchSvc<T> {
-                        type Response = super::WatchMessage;
-                        type ResponseStream = T::WatchStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WatchRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Watch>::watch(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WatchSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .server_streaming(
+                            request,
+                            |service, call| T::watch(service, call),
+                        )
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for WatchServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "docker.swarmkit.v1.Watch";
-    impl<T> tonic::server::NamedService for WatchServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }

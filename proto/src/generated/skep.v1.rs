@@ -62,305 +62,76 @@ pub struct AuditRecord {
     #[prost(string, tag = "10")]
     pub reason: ::prost::alloc::string::String,
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(ListAuditRecordsRequest);
+crate::grpc::impl_wire!(ListAuditRecordsResponse);
+/// The client of `Audit`.
 pub mod audit_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct AuditClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl AuditClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(AuditClient);
     impl<T> AuditClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> AuditClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            AuditClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         /// The newest matching records of all managers.
         pub async fn list_audit_records(
             &mut self,
             request: impl tonic::IntoRequest<super::ListAuditRecordsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListAuditRecordsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ListAuditRecordsResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Audit/ListAuditRecords", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Audit/ListAuditRecords",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Audit", "ListAuditRecords"));
-            self.inner.unary(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Audit`.
 pub mod audit_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with AuditServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Audit";
+    /// The methods that a [`AuditServer`] calls.
     #[async_trait]
-    pub trait Audit: std::marker::Send + std::marker::Sync + 'static {
+    pub trait Audit: Send + Sync + 'static {
         /// The newest matching records of all managers.
         async fn list_audit_records(
             &self,
             request: tonic::Request<super::ListAuditRecordsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListAuditRecordsResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ListAuditRecordsResponse>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct AuditServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> AuditServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for AuditServer<T>
+    pub struct AuditServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(AuditServer);
+    impl<T, B> Service<http::Request<B>> for AuditServer<T>
     where
         T: Audit,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.Audit/ListAuditRecords" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListAuditRecordsSvc<T: Audit>(pub Arc<T>);
-                    impl<
-                        T: Audit,
-                    > tonic::server::UnaryService<super::ListAuditRecordsRequest>
-                    for ListAuditRecordsSvc<T> {
-                        type Response = super::ListAuditRecordsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListAuditRecordsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Audit>::list_audit_records(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListAuditRecordsSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::list_audit_records(service, call),
+                        )
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for AuditServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.Audit";
-    impl<T> tonic::server::NamedService for AuditServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -682,1023 +453,256 @@ impl GossipPort {
         }
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(GetStatusRequest);
+crate::grpc::impl_wire!(GetStatusResponse);
+crate::grpc::impl_wire!(InitRequest);
+crate::grpc::impl_wire!(InitResponse);
+crate::grpc::impl_wire!(JoinRequest);
+crate::grpc::impl_wire!(JoinResponse);
+crate::grpc::impl_wire!(LeaveRequest);
+crate::grpc::impl_wire!(LeaveResponse);
+crate::grpc::impl_wire!(UnlockRequest);
+crate::grpc::impl_wire!(UnlockResponse);
+crate::grpc::impl_wire!(GetKeysRequest);
+crate::grpc::impl_wire!(GetKeysResponse);
+/// The client of `Daemon`.
 pub mod daemon_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
     /// The life of one daemon: into a cluster, out of it, locked and unlocked.
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct DaemonClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl DaemonClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(DaemonClient);
     impl<T> DaemonClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> DaemonClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            DaemonClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         /// What this daemon is at the moment. Answers in every state, also when locked.
         pub async fn get_status(
             &mut self,
             request: impl tonic::IntoRequest<super::GetStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetStatusResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Daemon/GetStatus");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Daemon", "GetStatus"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::GetStatusResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Daemon/GetStatus", request.into_request()).await
         }
         /// Founds a cluster with this daemon as its first manager.
         pub async fn init(
             &mut self,
             request: impl tonic::IntoRequest<super::InitRequest>,
-        ) -> std::result::Result<tonic::Response<super::InitResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Daemon/Init");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Daemon", "Init"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::InitResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Daemon/Init", request.into_request()).await
         }
         /// Joins an existing cluster; the token decides the role. Returns when the node is a member, or why it is not.
         pub async fn join(
             &mut self,
             request: impl tonic::IntoRequest<super::JoinRequest>,
-        ) -> std::result::Result<tonic::Response<super::JoinResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Daemon/Join");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Daemon", "Join"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::JoinResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Daemon/Join", request.into_request()).await
         }
         /// Leaves the cluster and deletes this node's state.
         pub async fn leave(
             &mut self,
             request: impl tonic::IntoRequest<super::LeaveRequest>,
-        ) -> std::result::Result<tonic::Response<super::LeaveResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Daemon/Leave");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Daemon", "Leave"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::LeaveResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Daemon/Leave", request.into_request()).await
         }
         /// Opens a locked manager with the cluster's unlock key.
         pub async fn unlock(
             &mut self,
             request: impl tonic::IntoRequest<super::UnlockRequest>,
-        ) -> std::result::Result<tonic::Response<super::UnlockResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Daemon/Unlock");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Daemon", "Unlock"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::UnlockResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Daemon/Unlock", request.into_request()).await
         }
         /// The cluster's join tokens and unlock key, in the form that a person types.
         pub async fn get_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::GetKeysRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetKeysResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Daemon/GetKeys");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Daemon", "GetKeys"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::GetKeysResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Daemon/GetKeys", request.into_request()).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Daemon`.
 pub mod daemon_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with DaemonServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Daemon";
+    /// The methods that a [`DaemonServer`] calls.
     #[async_trait]
-    pub trait Daemon: std::marker::Send + std::marker::Sync + 'static {
+    pub trait Daemon: Send + Sync + 'static {
         /// What this daemon is at the moment. Answers in every state, also when locked.
         async fn get_status(
             &self,
             request: tonic::Request<super::GetStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetStatusResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::GetStatusResponse>, tonic::Status>;
         /// Founds a cluster with this daemon as its first manager.
         async fn init(
             &self,
             request: tonic::Request<super::InitRequest>,
-        ) -> std::result::Result<tonic::Response<super::InitResponse>, tonic::Status>;
+        ) -> Result<tonic::Response<super::InitResponse>, tonic::Status>;
         /// Joins an existing cluster; the token decides the role. Returns when the node is a member, or why it is not.
         async fn join(
             &self,
             request: tonic::Request<super::JoinRequest>,
-        ) -> std::result::Result<tonic::Response<super::JoinResponse>, tonic::Status>;
+        ) -> Result<tonic::Response<super::JoinResponse>, tonic::Status>;
         /// Leaves the cluster and deletes this node's state.
         async fn leave(
             &self,
             request: tonic::Request<super::LeaveRequest>,
-        ) -> std::result::Result<tonic::Response<super::LeaveResponse>, tonic::Status>;
+        ) -> Result<tonic::Response<super::LeaveResponse>, tonic::Status>;
         /// Opens a locked manager with the cluster's unlock key.
         async fn unlock(
             &self,
             request: tonic::Request<super::UnlockRequest>,
-        ) -> std::result::Result<tonic::Response<super::UnlockResponse>, tonic::Status>;
+        ) -> Result<tonic::Response<super::UnlockResponse>, tonic::Status>;
         /// The cluster's join tokens and unlock key, in the form that a person types.
         async fn get_keys(
             &self,
             request: tonic::Request<super::GetKeysRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetKeysResponse>, tonic::Status>;
+        ) -> Result<tonic::Response<super::GetKeysResponse>, tonic::Status>;
     }
     /// The life of one daemon: into a cluster, out of it, locked and unlocked.
     #[derive(Debug)]
-    pub struct DaemonServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> DaemonServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for DaemonServer<T>
+    pub struct DaemonServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(DaemonServer);
+    impl<T, B> Service<http::Request<B>> for DaemonServer<T>
     where
         T: Daemon,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.Daemon/GetStatus" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetStatusSvc<T: Daemon>(pub Arc<T>);
-                    impl<T: Daemon> tonic::server::UnaryService<super::GetStatusRequest>
-                    for GetStatusSvc<T> {
-                        type Response = super::GetStatusResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetStatusRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Daemon>::get_status(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetStatusSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::get_status(service, call))
                 }
                 "/skep.v1.Daemon/Init" => {
-                    #[allow(non_camel_case_types)]
-                    struct InitSvc<T: Daemon>(pub Arc<T>);
-                    impl<T: Daemon> tonic::server::UnaryService<super::InitRequest>
-                    for InitSvc<T> {
-                        type Response = super::InitResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::InitRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Daemon>::init(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = InitSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::init(service, call))
                 }
                 "/skep.v1.Daemon/Join" => {
-                    #[allow(non_camel_case_types)]
-                    struct JoinSvc<T: Daemon>(pub Arc<T>);
-                    impl<T: Daemon> tonic::server::UnaryService<super::JoinRequest>
-                    for JoinSvc<T> {
-                        type Response = super::JoinResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::JoinRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Daemon>::join(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = JoinSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::join(service, call))
                 }
                 "/skep.v1.Daemon/Leave" => {
-                    #[allow(non_camel_case_types)]
-                    struct LeaveSvc<T: Daemon>(pub Arc<T>);
-                    impl<T: Daemon> tonic::server::UnaryService<super::LeaveRequest>
-                    for LeaveSvc<T> {
-                        type Response = super::LeaveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LeaveRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Daemon>::leave(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = LeaveSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::leave(service, call))
                 }
                 "/skep.v1.Daemon/Unlock" => {
-                    #[allow(non_camel_case_types)]
-                    struct UnlockSvc<T: Daemon>(pub Arc<T>);
-                    impl<T: Daemon> tonic::server::UnaryService<super::UnlockRequest>
-                    for UnlockSvc<T> {
-                        type Response = super::UnlockResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnlockRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Daemon>::unlock(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UnlockSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::unlock(service, call))
                 }
                 "/skep.v1.Daemon/GetKeys" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetKeysSvc<T: Daemon>(pub Arc<T>);
-                    impl<T: Daemon> tonic::server::UnaryService<super::GetKeysRequest>
-                    for GetKeysSvc<T> {
-                        type Response = super::GetKeysResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetKeysRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Daemon>::get_keys(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetKeysSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::get_keys(service, call))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for DaemonServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.Daemon";
-    impl<T> tonic::server::NamedService for DaemonServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(GetRaftStatusRequest);
+crate::grpc::impl_wire!(GetRaftStatusResponse);
+crate::grpc::impl_wire!(TransferLeadershipRequest);
+crate::grpc::impl_wire!(TransferLeadershipResponse);
+/// The client of `RaftAdmin`.
 pub mod raft_admin_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
     /// The raft group as this manager sees it.
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct RaftAdminClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl RaftAdminClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(RaftAdminClient);
     impl<T> RaftAdminClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> RaftAdminClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            RaftAdminClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         /// Terms, indexes, sizes and peers, as this manager sees them. On the control socket it asks the leader for what only that
         /// knows.
         pub async fn get_raft_status(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRaftStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetRaftStatusResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::GetRaftStatusResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.RaftAdmin/GetRaftStatus", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.RaftAdmin/GetRaftStatus",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.RaftAdmin", "GetRaftStatus"));
-            self.inner.unary(req, path, codec).await
         }
         /// Hands leadership over; passed on to the leader. Returns when the new leader is known.
         pub async fn transfer_leadership(
             &mut self,
             request: impl tonic::IntoRequest<super::TransferLeadershipRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransferLeadershipResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::TransferLeadershipResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.RaftAdmin/TransferLeadership", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.RaftAdmin/TransferLeadership",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.RaftAdmin", "TransferLeadership"));
-            self.inner.unary(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `RaftAdmin`.
 pub mod raft_admin_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with RaftAdminServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.RaftAdmin";
+    /// The methods that a [`RaftAdminServer`] calls.
     #[async_trait]
-    pub trait RaftAdmin: std::marker::Send + std::marker::Sync + 'static {
+    pub trait RaftAdmin: Send + Sync + 'static {
         /// Terms, indexes, sizes and peers, as this manager sees them. On the control socket it asks the leader for what only that
         /// knows.
         async fn get_raft_status(
             &self,
             request: tonic::Request<super::GetRaftStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetRaftStatusResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::GetRaftStatusResponse>, tonic::Status>;
         /// Hands leadership over; passed on to the leader. Returns when the new leader is known.
         async fn transfer_leadership(
             &self,
             request: tonic::Request<super::TransferLeadershipRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransferLeadershipResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::TransferLeadershipResponse>, tonic::Status>;
     }
     /// The raft group as this manager sees it.
     #[derive(Debug)]
-    pub struct RaftAdminServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> RaftAdminServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for RaftAdminServer<T>
+    pub struct RaftAdminServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(RaftAdminServer);
+    impl<T, B> Service<http::Request<B>> for RaftAdminServer<T>
     where
         T: RaftAdmin,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.RaftAdmin/GetRaftStatus" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetRaftStatusSvc<T: RaftAdmin>(pub Arc<T>);
-                    impl<
-                        T: RaftAdmin,
-                    > tonic::server::UnaryService<super::GetRaftStatusRequest>
-                    for GetRaftStatusSvc<T> {
-                        type Response = super::GetRaftStatusResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetRaftStatusRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as RaftAdmin>::get_raft_status(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetRaftStatusSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::get_raft_status(service, call),
+                        )
                 }
                 "/skep.v1.RaftAdmin/TransferLeadership" => {
-                    #[allow(non_camel_case_types)]
-                    struct TransferLeadershipSvc<T: RaftAdmin>(pub Arc<T>);
-                    impl<
-                        T: RaftAdmin,
-                    > tonic::server::UnaryService<super::TransferLeadershipRequest>
-                    for TransferLeadershipSvc<T> {
-                        type Response = super::TransferLeadershipResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TransferLeadershipRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as RaftAdmin>::transfer_leadership(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = TransferLeadershipSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::transfer_leadership(service, call),
+                        )
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for RaftAdminServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.RaftAdmin";
-    impl<T> tonic::server::NamedService for RaftAdminServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 /// Describes a backup. Stored at the beginning of its file.
@@ -1821,407 +825,110 @@ pub struct TellRemovedResponse {
     #[prost(bool, tag = "1")]
     pub removed: bool,
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(CreateBackupRequest);
+crate::grpc::impl_wire!(BackupPart);
+/// The client of `Backups`.
 pub mod backups_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct BackupsClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl BackupsClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(BackupsClient);
     impl<T> BackupsClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> BackupsClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            BackupsClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         /// The swarm at one moment, with every write that was acknowledged before the call. Any manager answers. The first part has
         /// the facts, the others the content in order.
         pub async fn create_backup(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateBackupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::BackupPart>>,
+        ) -> Result<
+            tonic::Response<tonic::Streaming<super::BackupPart>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .server_streaming(
+                    "/skep.v1.Backups/CreateBackup",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Backups/CreateBackup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Backups", "CreateBackup"));
-            self.inner.server_streaming(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Backups`.
 pub mod backups_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with BackupsServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Backups";
+    /// The methods that a [`BackupsServer`] calls.
     #[async_trait]
-    pub trait Backups: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the CreateBackup method.
-        type CreateBackupStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::BackupPart, tonic::Status>,
+    pub trait Backups: Send + Sync + 'static {
+        /// The responses of `create_backup`.
+        type CreateBackupStream: tokio_stream::Stream<
+                Item = Result<super::BackupPart, tonic::Status>,
             >
-            + std::marker::Send
+            + Send
             + 'static;
         /// The swarm at one moment, with every write that was acknowledged before the call. Any manager answers. The first part has
         /// the facts, the others the content in order.
         async fn create_backup(
             &self,
             request: tonic::Request<super::CreateBackupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<Self::CreateBackupStream>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<Self::CreateBackupStream>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct BackupsServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> BackupsServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for BackupsServer<T>
+    pub struct BackupsServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(BackupsServer);
+    impl<T, B> Service<http::Request<B>> for BackupsServer<T>
     where
         T: Backups,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.Backups/CreateBackup" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateBackupSvc<T: Backups>(pub Arc<T>);
-                    impl<
-                        T: Backups,
-                    > tonic::server::ServerStreamingService<super::CreateBackupRequest>
-                    for CreateBackupSvc<T> {
-                        type Response = super::BackupPart;
-                        type ResponseStream = T::CreateBackupStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateBackupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backups>::create_backup(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateBackupSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .server_streaming(
+                            request,
+                            |service, call| T::create_backup(service, call),
+                        )
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for BackupsServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.Backups";
-    impl<T> tonic::server::NamedService for BackupsServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(RestoreBackupRequest);
+crate::grpc::impl_wire!(RestoreBackupResponse);
+crate::grpc::impl_wire!(RehearseRestoreResponse);
+/// The client of `Restore`.
 pub mod restore_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct RestoreClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl RestoreClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(RestoreClient);
     impl<T> RestoreClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> RestoreClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            RestoreClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         /// Restores a swarm with this daemon, which is in none, as its only manager. The first message has the options, the others
         /// the content in order. Returns when the manager leads. After an error nothing is left of it.
         pub async fn restore_backup(
@@ -2229,26 +936,15 @@ pub mod restore_client {
             request: impl tonic::IntoStreamingRequest<
                 Message = super::RestoreBackupRequest,
             >,
-        ) -> std::result::Result<
-            tonic::Response<super::RestoreBackupResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::RestoreBackupResponse>, tonic::Status> {
+            self.caller
+                .client_streaming(
+                    "/skep.v1.Restore/RestoreBackup",
+                    request
+                        .into_streaming_request()
+                        .map(crate::grpc::client::Requests::new),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Restore/RestoreBackup",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Restore", "RestoreBackup"));
-            self.inner.client_streaming(req, path, codec).await
         }
         /// Restores a backup into a temporary folder, loads it from there and deletes it. Contacts nobody, and works in every state
         /// of the daemon. Only the facts of the options are used.
@@ -2257,651 +953,167 @@ pub mod restore_client {
             request: impl tonic::IntoStreamingRequest<
                 Message = super::RestoreBackupRequest,
             >,
-        ) -> std::result::Result<
-            tonic::Response<super::RehearseRestoreResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::RehearseRestoreResponse>, tonic::Status> {
+            self.caller
+                .client_streaming(
+                    "/skep.v1.Restore/RehearseRestore",
+                    request
+                        .into_streaming_request()
+                        .map(crate::grpc::client::Requests::new),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Restore/RehearseRestore",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Restore", "RehearseRestore"));
-            self.inner.client_streaming(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Restore`.
 pub mod restore_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with RestoreServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Restore";
+    /// The methods that a [`RestoreServer`] calls.
     #[async_trait]
-    pub trait Restore: std::marker::Send + std::marker::Sync + 'static {
+    pub trait Restore: Send + Sync + 'static {
         /// Restores a swarm with this daemon, which is in none, as its only manager. The first message has the options, the others
         /// the content in order. Returns when the manager leads. After an error nothing is left of it.
         async fn restore_backup(
             &self,
             request: tonic::Request<tonic::Streaming<super::RestoreBackupRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<super::RestoreBackupResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::RestoreBackupResponse>, tonic::Status>;
         /// Restores a backup into a temporary folder, loads it from there and deletes it. Contacts nobody, and works in every state
         /// of the daemon. Only the facts of the options are used.
         async fn rehearse_restore(
             &self,
             request: tonic::Request<tonic::Streaming<super::RestoreBackupRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<super::RehearseRestoreResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::RehearseRestoreResponse>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct RestoreServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> RestoreServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for RestoreServer<T>
+    pub struct RestoreServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(RestoreServer);
+    impl<T, B> Service<http::Request<B>> for RestoreServer<T>
     where
         T: Restore,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.Restore/RestoreBackup" => {
-                    #[allow(non_camel_case_types)]
-                    struct RestoreBackupSvc<T: Restore>(pub Arc<T>);
-                    impl<
-                        T: Restore,
-                    > tonic::server::ClientStreamingService<super::RestoreBackupRequest>
-                    for RestoreBackupSvc<T> {
-                        type Response = super::RestoreBackupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::RestoreBackupRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Restore>::restore_backup(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RestoreBackupSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.client_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .client_streaming(
+                            request,
+                            |service, call| T::restore_backup(service, call),
+                        )
                 }
                 "/skep.v1.Restore/RehearseRestore" => {
-                    #[allow(non_camel_case_types)]
-                    struct RehearseRestoreSvc<T: Restore>(pub Arc<T>);
-                    impl<
-                        T: Restore,
-                    > tonic::server::ClientStreamingService<super::RestoreBackupRequest>
-                    for RehearseRestoreSvc<T> {
-                        type Response = super::RehearseRestoreResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::RestoreBackupRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Restore>::rehearse_restore(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RehearseRestoreSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.client_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .client_streaming(
+                            request,
+                            |service, call| T::rehearse_restore(service, call),
+                        )
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for RestoreServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.Restore";
-    impl<T> tonic::server::NamedService for RestoreServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(AnnounceRestoreRequest);
+crate::grpc::impl_wire!(AnnounceRestoreResponse);
+crate::grpc::impl_wire!(TellRemovedRequest);
+crate::grpc::impl_wire!(TellRemovedResponse);
+/// The client of `FormerMembers`.
 pub mod former_members_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
     /// Served to other managers.
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct FormerMembersClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl FormerMembersClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(FormerMembersClient);
     impl<T> FormerMembersClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> FormerMembersClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            FormerMembersClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         /// Tells a manager that its swarm was restored from a backup elsewhere. It reports that, and changes nothing.
         pub async fn announce_restore(
             &mut self,
             request: impl tonic::IntoRequest<super::AnnounceRestoreRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AnnounceRestoreResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::AnnounceRestoreResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.FormerMembers/AnnounceRestore", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.FormerMembers/AnnounceRestore",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.FormerMembers", "AnnounceRestore"));
-            self.inner.unary(req, path, codec).await
         }
         /// What version 0.1 sends instead. It is taken as an announcement: the receiver stays in its raft group.
         pub async fn tell_removed(
             &mut self,
             request: impl tonic::IntoRequest<super::TellRemovedRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TellRemovedResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::TellRemovedResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.FormerMembers/TellRemoved", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.FormerMembers/TellRemoved",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.FormerMembers", "TellRemoved"));
-            self.inner.unary(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `FormerMembers`.
 pub mod former_members_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with FormerMembersServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.FormerMembers";
+    /// The methods that a [`FormerMembersServer`] calls.
     #[async_trait]
-    pub trait FormerMembers: std::marker::Send + std::marker::Sync + 'static {
+    pub trait FormerMembers: Send + Sync + 'static {
         /// Tells a manager that its swarm was restored from a backup elsewhere. It reports that, and changes nothing.
         async fn announce_restore(
             &self,
             request: tonic::Request<super::AnnounceRestoreRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AnnounceRestoreResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::AnnounceRestoreResponse>, tonic::Status>;
         /// What version 0.1 sends instead. It is taken as an announcement: the receiver stays in its raft group.
         async fn tell_removed(
             &self,
             request: tonic::Request<super::TellRemovedRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TellRemovedResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::TellRemovedResponse>, tonic::Status>;
     }
     /// Served to other managers.
     #[derive(Debug)]
-    pub struct FormerMembersServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> FormerMembersServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for FormerMembersServer<T>
+    pub struct FormerMembersServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(FormerMembersServer);
+    impl<T, B> Service<http::Request<B>> for FormerMembersServer<T>
     where
         T: FormerMembers,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.FormerMembers/AnnounceRestore" => {
-                    #[allow(non_camel_case_types)]
-                    struct AnnounceRestoreSvc<T: FormerMembers>(pub Arc<T>);
-                    impl<
-                        T: FormerMembers,
-                    > tonic::server::UnaryService<super::AnnounceRestoreRequest>
-                    for AnnounceRestoreSvc<T> {
-                        type Response = super::AnnounceRestoreResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AnnounceRestoreRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as FormerMembers>::announce_restore(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AnnounceRestoreSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::announce_restore(service, call),
+                        )
                 }
                 "/skep.v1.FormerMembers/TellRemoved" => {
-                    #[allow(non_camel_case_types)]
-                    struct TellRemovedSvc<T: FormerMembers>(pub Arc<T>);
-                    impl<
-                        T: FormerMembers,
-                    > tonic::server::UnaryService<super::TellRemovedRequest>
-                    for TellRemovedSvc<T> {
-                        type Response = super::TellRemovedResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TellRemovedRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as FormerMembers>::tell_removed(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = TellRemovedSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::tell_removed(service, call))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for FormerMembersServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.FormerMembers";
-    impl<T> tonic::server::NamedService for FormerMembersServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 /// Replaces the node's previous report.
@@ -3125,376 +1337,91 @@ impl UsageGroup {
         }
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(GetUsageRequest);
+crate::grpc::impl_wire!(GetUsageResponse);
+crate::grpc::impl_wire!(GetUsageHistoryRequest);
+crate::grpc::impl_wire!(GetUsageHistoryResponse);
+/// The client of `Stats`.
 pub mod stats_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
     /// Any manager answers from its own memory.
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct StatsClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl StatsClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(StatsClient);
     impl<T> StatsClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> StatsClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            StatsClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         pub async fn get_usage(
             &mut self,
             request: impl tonic::IntoRequest<super::GetUsageRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetUsageResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Stats/GetUsage");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Stats", "GetUsage"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::GetUsageResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Stats/GetUsage", request.into_request()).await
         }
         pub async fn get_usage_history(
             &mut self,
             request: impl tonic::IntoRequest<super::GetUsageHistoryRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetUsageHistoryResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::GetUsageHistoryResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Stats/GetUsageHistory", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Stats/GetUsageHistory",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Stats", "GetUsageHistory"));
-            self.inner.unary(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Stats`.
 pub mod stats_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with StatsServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Stats";
+    /// The methods that a [`StatsServer`] calls.
     #[async_trait]
-    pub trait Stats: std::marker::Send + std::marker::Sync + 'static {
+    pub trait Stats: Send + Sync + 'static {
         async fn get_usage(
             &self,
             request: tonic::Request<super::GetUsageRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetUsageResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::GetUsageResponse>, tonic::Status>;
         async fn get_usage_history(
             &self,
             request: tonic::Request<super::GetUsageHistoryRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetUsageHistoryResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::GetUsageHistoryResponse>, tonic::Status>;
     }
     /// Any manager answers from its own memory.
     #[derive(Debug)]
-    pub struct StatsServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> StatsServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for StatsServer<T>
+    pub struct StatsServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(StatsServer);
+    impl<T, B> Service<http::Request<B>> for StatsServer<T>
     where
         T: Stats,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.Stats/GetUsage" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetUsageSvc<T: Stats>(pub Arc<T>);
-                    impl<T: Stats> tonic::server::UnaryService<super::GetUsageRequest>
-                    for GetUsageSvc<T> {
-                        type Response = super::GetUsageResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetUsageRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Stats>::get_usage(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetUsageSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::get_usage(service, call))
                 }
                 "/skep.v1.Stats/GetUsageHistory" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetUsageHistorySvc<T: Stats>(pub Arc<T>);
-                    impl<
-                        T: Stats,
-                    > tonic::server::UnaryService<super::GetUsageHistoryRequest>
-                    for GetUsageHistorySvc<T> {
-                        type Response = super::GetUsageHistoryResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetUsageHistoryRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Stats>::get_usage_history(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetUsageHistorySvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::get_usage_history(service, call),
+                        )
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for StatsServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.Stats";
-    impl<T> tonic::server::NamedService for StatsServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3706,1018 +1633,317 @@ impl ContainerOperation {
         }
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(ListContainersRequest);
+crate::grpc::impl_wire!(ListContainersResponse);
+crate::grpc::impl_wire!(ContainerFrame);
+/// The client of `Containers`.
 pub mod containers_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
     /// Any manager answers by itself, also without a leader. A client sends a `call`, then data and an `end` if the operation takes
     /// input. It gets a `head`, data and an `end`. Each operation belongs to one method, so that the audit log can tell them apart.
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct ContainersClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl ContainersClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(ContainersClient);
     impl<T> ContainersClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> ContainersClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            ContainersClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         pub async fn list_containers(
             &mut self,
             request: impl tonic::IntoRequest<super::ListContainersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListContainersResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ListContainersResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Containers/ListContainers", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Containers/ListContainers",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Containers", "ListContainers"));
-            self.inner.unary(req, path, codec).await
         }
         /// CREATE_EXEC.
         pub async fn exec(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ContainerFrame>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ContainerFrame>>,
+        ) -> Result<
+            tonic::Response<tonic::Streaming<super::ContainerFrame>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .streaming(
+                    "/skep.v1.Containers/Exec",
+                    request
+                        .into_streaming_request()
+                        .map(crate::grpc::client::Requests::new),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Containers/Exec");
-            let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Containers", "Exec"));
-            self.inner.streaming(req, path, codec).await
         }
         /// GET_ARCHIVE and PUT_ARCHIVE.
         pub async fn copy(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ContainerFrame>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ContainerFrame>>,
+        ) -> Result<
+            tonic::Response<tonic::Streaming<super::ContainerFrame>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .streaming(
+                    "/skep.v1.Containers/Copy",
+                    request
+                        .into_streaming_request()
+                        .map(crate::grpc::client::Requests::new),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Containers/Copy");
-            let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Containers", "Copy"));
-            self.inner.streaming(req, path, codec).await
         }
         /// FORWARD.
         pub async fn forward(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ContainerFrame>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ContainerFrame>>,
+        ) -> Result<
+            tonic::Response<tonic::Streaming<super::ContainerFrame>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .streaming(
+                    "/skep.v1.Containers/Forward",
+                    request
+                        .into_streaming_request()
+                        .map(crate::grpc::client::Requests::new),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Containers/Forward",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Containers", "Forward"));
-            self.inner.streaming(req, path, codec).await
         }
         /// All other operations. They read, or continue what Exec has created.
         pub async fn get_stream(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ContainerFrame>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ContainerFrame>>,
+        ) -> Result<
+            tonic::Response<tonic::Streaming<super::ContainerFrame>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .streaming(
+                    "/skep.v1.Containers/GetStream",
+                    request
+                        .into_streaming_request()
+                        .map(crate::grpc::client::Requests::new),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Containers/GetStream",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Containers", "GetStream"));
-            self.inner.streaming(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Containers`.
 pub mod containers_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with ContainersServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Containers";
+    /// The methods that a [`ContainersServer`] calls.
     #[async_trait]
-    pub trait Containers: std::marker::Send + std::marker::Sync + 'static {
+    pub trait Containers: Send + Sync + 'static {
         async fn list_containers(
             &self,
             request: tonic::Request<super::ListContainersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListContainersResponse>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the Exec method.
-        type ExecStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ContainerFrame, tonic::Status>,
+        ) -> Result<tonic::Response<super::ListContainersResponse>, tonic::Status>;
+        /// The responses of `exec`.
+        type ExecStream: tokio_stream::Stream<
+                Item = Result<super::ContainerFrame, tonic::Status>,
             >
-            + std::marker::Send
+            + Send
             + 'static;
         /// CREATE_EXEC.
         async fn exec(
             &self,
             request: tonic::Request<tonic::Streaming<super::ContainerFrame>>,
-        ) -> std::result::Result<tonic::Response<Self::ExecStream>, tonic::Status>;
-        /// Server streaming response type for the Copy method.
-        type CopyStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ContainerFrame, tonic::Status>,
+        ) -> Result<tonic::Response<Self::ExecStream>, tonic::Status>;
+        /// The responses of `copy`.
+        type CopyStream: tokio_stream::Stream<
+                Item = Result<super::ContainerFrame, tonic::Status>,
             >
-            + std::marker::Send
+            + Send
             + 'static;
         /// GET_ARCHIVE and PUT_ARCHIVE.
         async fn copy(
             &self,
             request: tonic::Request<tonic::Streaming<super::ContainerFrame>>,
-        ) -> std::result::Result<tonic::Response<Self::CopyStream>, tonic::Status>;
-        /// Server streaming response type for the Forward method.
-        type ForwardStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ContainerFrame, tonic::Status>,
+        ) -> Result<tonic::Response<Self::CopyStream>, tonic::Status>;
+        /// The responses of `forward`.
+        type ForwardStream: tokio_stream::Stream<
+                Item = Result<super::ContainerFrame, tonic::Status>,
             >
-            + std::marker::Send
+            + Send
             + 'static;
         /// FORWARD.
         async fn forward(
             &self,
             request: tonic::Request<tonic::Streaming<super::ContainerFrame>>,
-        ) -> std::result::Result<tonic::Response<Self::ForwardStream>, tonic::Status>;
-        /// Server streaming response type for the GetStream method.
-        type GetStreamStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ContainerFrame, tonic::Status>,
+        ) -> Result<tonic::Response<Self::ForwardStream>, tonic::Status>;
+        /// The responses of `get_stream`.
+        type GetStreamStream: tokio_stream::Stream<
+                Item = Result<super::ContainerFrame, tonic::Status>,
             >
-            + std::marker::Send
+            + Send
             + 'static;
         /// All other operations. They read, or continue what Exec has created.
         async fn get_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::ContainerFrame>>,
-        ) -> std::result::Result<tonic::Response<Self::GetStreamStream>, tonic::Status>;
+        ) -> Result<tonic::Response<Self::GetStreamStream>, tonic::Status>;
     }
     /// Any manager answers by itself, also without a leader. A client sends a `call`, then data and an `end` if the operation takes
     /// input. It gets a `head`, data and an `end`. Each operation belongs to one method, so that the audit log can tell them apart.
     #[derive(Debug)]
-    pub struct ContainersServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> ContainersServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for ContainersServer<T>
+    pub struct ContainersServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(ContainersServer);
+    impl<T, B> Service<http::Request<B>> for ContainersServer<T>
     where
         T: Containers,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.Containers/ListContainers" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListContainersSvc<T: Containers>(pub Arc<T>);
-                    impl<
-                        T: Containers,
-                    > tonic::server::UnaryService<super::ListContainersRequest>
-                    for ListContainersSvc<T> {
-                        type Response = super::ListContainersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListContainersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Containers>::list_containers(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListContainersSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::list_containers(service, call),
+                        )
                 }
                 "/skep.v1.Containers/Exec" => {
-                    #[allow(non_camel_case_types)]
-                    struct ExecSvc<T: Containers>(pub Arc<T>);
-                    impl<
-                        T: Containers,
-                    > tonic::server::StreamingService<super::ContainerFrame>
-                    for ExecSvc<T> {
-                        type Response = super::ContainerFrame;
-                        type ResponseStream = T::ExecStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::ContainerFrame>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Containers>::exec(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ExecSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.streaming(request, |service, call| T::exec(service, call))
                 }
                 "/skep.v1.Containers/Copy" => {
-                    #[allow(non_camel_case_types)]
-                    struct CopySvc<T: Containers>(pub Arc<T>);
-                    impl<
-                        T: Containers,
-                    > tonic::server::StreamingService<super::ContainerFrame>
-                    for CopySvc<T> {
-                        type Response = super::ContainerFrame;
-                        type ResponseStream = T::CopyStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::ContainerFrame>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Containers>::copy(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CopySvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.streaming(request, |service, call| T::copy(service, call))
                 }
                 "/skep.v1.Containers/Forward" => {
-                    #[allow(non_camel_case_types)]
-                    struct ForwardSvc<T: Containers>(pub Arc<T>);
-                    impl<
-                        T: Containers,
-                    > tonic::server::StreamingService<super::ContainerFrame>
-                    for ForwardSvc<T> {
-                        type Response = super::ContainerFrame;
-                        type ResponseStream = T::ForwardStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::ContainerFrame>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Containers>::forward(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ForwardSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.streaming(request, |service, call| T::forward(service, call))
                 }
                 "/skep.v1.Containers/GetStream" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetStreamSvc<T: Containers>(pub Arc<T>);
-                    impl<
-                        T: Containers,
-                    > tonic::server::StreamingService<super::ContainerFrame>
-                    for GetStreamSvc<T> {
-                        type Response = super::ContainerFrame;
-                        type ResponseStream = T::GetStreamStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::ContainerFrame>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Containers>::get_stream(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetStreamSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .streaming(request, |service, call| T::get_stream(service, call))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for ContainersServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.Containers";
-    impl<T> tonic::server::NamedService for ContainersServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(NodeReport);
+crate::grpc::impl_wire!(NodeCommand);
+/// The client of `NodeLinks`.
 pub mod node_links_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
     /// A node with an engine keeps a link to every manager.
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct NodeLinksClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl NodeLinksClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(NodeLinksClient);
     impl<T> NodeLinksClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> NodeLinksClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            NodeLinksClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         pub async fn link(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::NodeReport>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::NodeCommand>>,
+        ) -> Result<
+            tonic::Response<tonic::Streaming<super::NodeCommand>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .streaming(
+                    "/skep.v1.NodeLinks/Link",
+                    request
+                        .into_streaming_request()
+                        .map(crate::grpc::client::Requests::new),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.NodeLinks/Link");
-            let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.NodeLinks", "Link"));
-            self.inner.streaming(req, path, codec).await
         }
         /// Carries the frames of one call. The node's first frame is `answer_to`.
         pub async fn answer(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ContainerFrame>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ContainerFrame>>,
+        ) -> Result<
+            tonic::Response<tonic::Streaming<super::ContainerFrame>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .streaming(
+                    "/skep.v1.NodeLinks/Answer",
+                    request
+                        .into_streaming_request()
+                        .map(crate::grpc::client::Requests::new),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.NodeLinks/Answer");
-            let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.NodeLinks", "Answer"));
-            self.inner.streaming(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `NodeLinks`.
 pub mod node_links_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with NodeLinksServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.NodeLinks";
+    /// The methods that a [`NodeLinksServer`] calls.
     #[async_trait]
-    pub trait NodeLinks: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the Link method.
-        type LinkStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::NodeCommand, tonic::Status>,
+    pub trait NodeLinks: Send + Sync + 'static {
+        /// The responses of `link`.
+        type LinkStream: tokio_stream::Stream<
+                Item = Result<super::NodeCommand, tonic::Status>,
             >
-            + std::marker::Send
+            + Send
             + 'static;
         async fn link(
             &self,
             request: tonic::Request<tonic::Streaming<super::NodeReport>>,
-        ) -> std::result::Result<tonic::Response<Self::LinkStream>, tonic::Status>;
-        /// Server streaming response type for the Answer method.
-        type AnswerStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ContainerFrame, tonic::Status>,
+        ) -> Result<tonic::Response<Self::LinkStream>, tonic::Status>;
+        /// The responses of `answer`.
+        type AnswerStream: tokio_stream::Stream<
+                Item = Result<super::ContainerFrame, tonic::Status>,
             >
-            + std::marker::Send
+            + Send
             + 'static;
         /// Carries the frames of one call. The node's first frame is `answer_to`.
         async fn answer(
             &self,
             request: tonic::Request<tonic::Streaming<super::ContainerFrame>>,
-        ) -> std::result::Result<tonic::Response<Self::AnswerStream>, tonic::Status>;
+        ) -> Result<tonic::Response<Self::AnswerStream>, tonic::Status>;
     }
     /// A node with an engine keeps a link to every manager.
     #[derive(Debug)]
-    pub struct NodeLinksServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> NodeLinksServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for NodeLinksServer<T>
+    pub struct NodeLinksServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(NodeLinksServer);
+    impl<T, B> Service<http::Request<B>> for NodeLinksServer<T>
     where
         T: NodeLinks,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.NodeLinks/Link" => {
-                    #[allow(non_camel_case_types)]
-                    struct LinkSvc<T: NodeLinks>(pub Arc<T>);
-                    impl<T: NodeLinks> tonic::server::StreamingService<super::NodeReport>
-                    for LinkSvc<T> {
-                        type Response = super::NodeCommand;
-                        type ResponseStream = T::LinkStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<tonic::Streaming<super::NodeReport>>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as NodeLinks>::link(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = LinkSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.streaming(request, |service, call| T::link(service, call))
                 }
                 "/skep.v1.NodeLinks/Answer" => {
-                    #[allow(non_camel_case_types)]
-                    struct AnswerSvc<T: NodeLinks>(pub Arc<T>);
-                    impl<
-                        T: NodeLinks,
-                    > tonic::server::StreamingService<super::ContainerFrame>
-                    for AnswerSvc<T> {
-                        type Response = super::ContainerFrame;
-                        type ResponseStream = T::AnswerStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::ContainerFrame>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as NodeLinks>::answer(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AnswerSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.streaming(request, |service, call| T::answer(service, call))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for NodeLinksServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.NodeLinks";
-    impl<T> tonic::server::NamedService for NodeLinksServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 /// A part of an encoded DeploymentRequest, which may be larger than a message can be. An empty part ends it.
@@ -5140,120 +2366,44 @@ impl ChangeAction {
         }
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(DeploymentRequestPart);
+crate::grpc::impl_wire!(DeploymentPlan);
+crate::grpc::impl_wire!(WaitDeploymentRequest);
+crate::grpc::impl_wire!(WaitDeploymentResponse);
+crate::grpc::impl_wire!(CancelDeploymentsRequest);
+crate::grpc::impl_wire!(CancelDeploymentsResponse);
+crate::grpc::impl_wire!(ClearDeploymentsRequest);
+crate::grpc::impl_wire!(ClearDeploymentsResponse);
+/// The client of `Deployments`.
 pub mod deployments_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct DeploymentsClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl DeploymentsClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(DeploymentsClient);
     impl<T> DeploymentsClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> DeploymentsClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            DeploymentsClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         /// Validates a deployment and says what it would change.
         pub async fn plan_deployment(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
                 Message = super::DeploymentRequestPart,
             >,
-        ) -> std::result::Result<tonic::Response<super::DeploymentPlan>, tonic::Status> {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::DeploymentPlan>, tonic::Status> {
+            self.caller
+                .client_streaming(
+                    "/skep.v1.Deployments/PlanDeployment",
+                    request
+                        .into_streaming_request()
+                        .map(crate::grpc::client::Requests::new),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Deployments/PlanDeployment",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Deployments", "PlanDeployment"));
-            self.inner.client_streaming(req, path, codec).await
         }
         /// Validates a deployment, creates its networks, secrets and configs, and queues it.
         pub async fn submit_deployment(
@@ -5261,493 +2411,135 @@ pub mod deployments_client {
             request: impl tonic::IntoStreamingRequest<
                 Message = super::DeploymentRequestPart,
             >,
-        ) -> std::result::Result<tonic::Response<super::DeploymentPlan>, tonic::Status> {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::DeploymentPlan>, tonic::Status> {
+            self.caller
+                .client_streaming(
+                    "/skep.v1.Deployments/SubmitDeployment",
+                    request
+                        .into_streaming_request()
+                        .map(crate::grpc::client::Requests::new),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Deployments/SubmitDeployment",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Deployments", "SubmitDeployment"));
-            self.inner.client_streaming(req, path, codec).await
         }
         /// Returns a deployment as soon as it has another version, or after a second.
         pub async fn wait_deployment(
             &mut self,
             request: impl tonic::IntoRequest<super::WaitDeploymentRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::WaitDeploymentResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::WaitDeploymentResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Deployments/WaitDeployment", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Deployments/WaitDeployment",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Deployments", "WaitDeployment"));
-            self.inner.unary(req, path, codec).await
         }
         /// Ends the running and the queued deployments of a stack. Services stay as they are.
         pub async fn cancel_deployments(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelDeploymentsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CancelDeploymentsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::CancelDeploymentsResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Deployments/CancelDeployments", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Deployments/CancelDeployments",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Deployments", "CancelDeployments"));
-            self.inner.unary(req, path, codec).await
         }
         /// Removes the finished deployments of a stack, and the secrets and configs that only they use.
         pub async fn clear_deployments(
             &mut self,
             request: impl tonic::IntoRequest<super::ClearDeploymentsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ClearDeploymentsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ClearDeploymentsResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Deployments/ClearDeployments", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Deployments/ClearDeployments",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Deployments", "ClearDeployments"));
-            self.inner.unary(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Deployments`.
 pub mod deployments_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with DeploymentsServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Deployments";
+    /// The methods that a [`DeploymentsServer`] calls.
     #[async_trait]
-    pub trait Deployments: std::marker::Send + std::marker::Sync + 'static {
+    pub trait Deployments: Send + Sync + 'static {
         /// Validates a deployment and says what it would change.
         async fn plan_deployment(
             &self,
             request: tonic::Request<tonic::Streaming<super::DeploymentRequestPart>>,
-        ) -> std::result::Result<tonic::Response<super::DeploymentPlan>, tonic::Status>;
+        ) -> Result<tonic::Response<super::DeploymentPlan>, tonic::Status>;
         /// Validates a deployment, creates its networks, secrets and configs, and queues it.
         async fn submit_deployment(
             &self,
             request: tonic::Request<tonic::Streaming<super::DeploymentRequestPart>>,
-        ) -> std::result::Result<tonic::Response<super::DeploymentPlan>, tonic::Status>;
+        ) -> Result<tonic::Response<super::DeploymentPlan>, tonic::Status>;
         /// Returns a deployment as soon as it has another version, or after a second.
         async fn wait_deployment(
             &self,
             request: tonic::Request<super::WaitDeploymentRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::WaitDeploymentResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::WaitDeploymentResponse>, tonic::Status>;
         /// Ends the running and the queued deployments of a stack. Services stay as they are.
         async fn cancel_deployments(
             &self,
             request: tonic::Request<super::CancelDeploymentsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CancelDeploymentsResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::CancelDeploymentsResponse>, tonic::Status>;
         /// Removes the finished deployments of a stack, and the secrets and configs that only they use.
         async fn clear_deployments(
             &self,
             request: tonic::Request<super::ClearDeploymentsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ClearDeploymentsResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ClearDeploymentsResponse>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct DeploymentsServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> DeploymentsServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for DeploymentsServer<T>
+    pub struct DeploymentsServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(DeploymentsServer);
+    impl<T, B> Service<http::Request<B>> for DeploymentsServer<T>
     where
         T: Deployments,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.Deployments/PlanDeployment" => {
-                    #[allow(non_camel_case_types)]
-                    struct PlanDeploymentSvc<T: Deployments>(pub Arc<T>);
-                    impl<
-                        T: Deployments,
-                    > tonic::server::ClientStreamingService<super::DeploymentRequestPart>
-                    for PlanDeploymentSvc<T> {
-                        type Response = super::DeploymentPlan;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::DeploymentRequestPart>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Deployments>::plan_deployment(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PlanDeploymentSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.client_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .client_streaming(
+                            request,
+                            |service, call| T::plan_deployment(service, call),
+                        )
                 }
                 "/skep.v1.Deployments/SubmitDeployment" => {
-                    #[allow(non_camel_case_types)]
-                    struct SubmitDeploymentSvc<T: Deployments>(pub Arc<T>);
-                    impl<
-                        T: Deployments,
-                    > tonic::server::ClientStreamingService<super::DeploymentRequestPart>
-                    for SubmitDeploymentSvc<T> {
-                        type Response = super::DeploymentPlan;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::DeploymentRequestPart>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Deployments>::submit_deployment(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SubmitDeploymentSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.client_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .client_streaming(
+                            request,
+                            |service, call| T::submit_deployment(service, call),
+                        )
                 }
                 "/skep.v1.Deployments/WaitDeployment" => {
-                    #[allow(non_camel_case_types)]
-                    struct WaitDeploymentSvc<T: Deployments>(pub Arc<T>);
-                    impl<
-                        T: Deployments,
-                    > tonic::server::UnaryService<super::WaitDeploymentRequest>
-                    for WaitDeploymentSvc<T> {
-                        type Response = super::WaitDeploymentResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WaitDeploymentRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Deployments>::wait_deployment(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WaitDeploymentSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::wait_deployment(service, call),
+                        )
                 }
                 "/skep.v1.Deployments/CancelDeployments" => {
-                    #[allow(non_camel_case_types)]
-                    struct CancelDeploymentsSvc<T: Deployments>(pub Arc<T>);
-                    impl<
-                        T: Deployments,
-                    > tonic::server::UnaryService<super::CancelDeploymentsRequest>
-                    for CancelDeploymentsSvc<T> {
-                        type Response = super::CancelDeploymentsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CancelDeploymentsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Deployments>::cancel_deployments(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CancelDeploymentsSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::cancel_deployments(service, call),
+                        )
                 }
                 "/skep.v1.Deployments/ClearDeployments" => {
-                    #[allow(non_camel_case_types)]
-                    struct ClearDeploymentsSvc<T: Deployments>(pub Arc<T>);
-                    impl<
-                        T: Deployments,
-                    > tonic::server::UnaryService<super::ClearDeploymentsRequest>
-                    for ClearDeploymentsSvc<T> {
-                        type Response = super::ClearDeploymentsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ClearDeploymentsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Deployments>::clear_deployments(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ClearDeploymentsSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::clear_deployments(service, call),
+                        )
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for DeploymentsServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.Deployments";
-    impl<T> tonic::server::NamedService for DeploymentsServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5937,457 +2729,108 @@ impl AddressHolderKind {
         }
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(NetworkUsageRequest);
+crate::grpc::impl_wire!(NetworkUsageResponse);
+crate::grpc::impl_wire!(NetworkCheckRequest);
+crate::grpc::impl_wire!(NetworkCheckResponse);
+crate::grpc::impl_wire!(NetworkShortagesRequest);
+crate::grpc::impl_wire!(NetworkShortagesResponse);
+/// The client of `Networks`.
 pub mod networks_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct NetworksClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl NetworksClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(NetworksClient);
     impl<T> NetworksClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> NetworksClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            NetworksClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         /// How much of each network is in use, and by whom.
         pub async fn usage(
             &mut self,
             request: impl tonic::IntoRequest<super::NetworkUsageRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::NetworkUsageResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Networks/Usage");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Networks", "Usage"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::NetworkUsageResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Networks/Usage", request.into_request()).await
         }
         /// Whether what was given out agrees with itself: addresses, subnets, VXLAN ids and published ports.
         pub async fn check(
             &mut self,
             request: impl tonic::IntoRequest<super::NetworkCheckRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::NetworkCheckResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Networks/Check");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Networks", "Check"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::NetworkCheckResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Networks/Check", request.into_request()).await
         }
         /// Networks that are nearly full, and nodes that wait for an address. The leader knows them, so the answer costs little.
         /// Other managers have none.
         pub async fn shortages(
             &mut self,
             request: impl tonic::IntoRequest<super::NetworkShortagesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::NetworkShortagesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::NetworkShortagesResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Networks/Shortages", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Networks/Shortages",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Networks", "Shortages"));
-            self.inner.unary(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Networks`.
 pub mod networks_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with NetworksServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Networks";
+    /// The methods that a [`NetworksServer`] calls.
     #[async_trait]
-    pub trait Networks: std::marker::Send + std::marker::Sync + 'static {
+    pub trait Networks: Send + Sync + 'static {
         /// How much of each network is in use, and by whom.
         async fn usage(
             &self,
             request: tonic::Request<super::NetworkUsageRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::NetworkUsageResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::NetworkUsageResponse>, tonic::Status>;
         /// Whether what was given out agrees with itself: addresses, subnets, VXLAN ids and published ports.
         async fn check(
             &self,
             request: tonic::Request<super::NetworkCheckRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::NetworkCheckResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::NetworkCheckResponse>, tonic::Status>;
         /// Networks that are nearly full, and nodes that wait for an address. The leader knows them, so the answer costs little.
         /// Other managers have none.
         async fn shortages(
             &self,
             request: tonic::Request<super::NetworkShortagesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::NetworkShortagesResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::NetworkShortagesResponse>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct NetworksServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> NetworksServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for NetworksServer<T>
+    pub struct NetworksServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(NetworksServer);
+    impl<T, B> Service<http::Request<B>> for NetworksServer<T>
     where
         T: Networks,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.Networks/Usage" => {
-                    #[allow(non_camel_case_types)]
-                    struct UsageSvc<T: Networks>(pub Arc<T>);
-                    impl<
-                        T: Networks,
-                    > tonic::server::UnaryService<super::NetworkUsageRequest>
-                    for UsageSvc<T> {
-                        type Response = super::NetworkUsageResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::NetworkUsageRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Networks>::usage(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UsageSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::usage(service, call))
                 }
                 "/skep.v1.Networks/Check" => {
-                    #[allow(non_camel_case_types)]
-                    struct CheckSvc<T: Networks>(pub Arc<T>);
-                    impl<
-                        T: Networks,
-                    > tonic::server::UnaryService<super::NetworkCheckRequest>
-                    for CheckSvc<T> {
-                        type Response = super::NetworkCheckResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::NetworkCheckRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Networks>::check(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CheckSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::check(service, call))
                 }
                 "/skep.v1.Networks/Shortages" => {
-                    #[allow(non_camel_case_types)]
-                    struct ShortagesSvc<T: Networks>(pub Arc<T>);
-                    impl<
-                        T: Networks,
-                    > tonic::server::UnaryService<super::NetworkShortagesRequest>
-                    for ShortagesSvc<T> {
-                        type Response = super::NetworkShortagesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::NetworkShortagesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Networks>::shortages(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ShortagesSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::shortages(service, call))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for NetworksServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.Networks";
-    impl<T> tonic::server::NamedService for NetworksServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6638,382 +3081,93 @@ impl DiagnosisSeverity {
         }
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(DiagnosisReportRequest);
+crate::grpc::impl_wire!(DiagnosisReport);
+crate::grpc::impl_wire!(DiagnoseRequest);
+crate::grpc::impl_wire!(DiagnoseResponse);
+/// The client of `Diagnosis`.
 pub mod diagnosis_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct DiagnosisClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl DiagnosisClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(DiagnosisClient);
     impl<T> DiagnosisClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> DiagnosisClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            DiagnosisClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         /// What this daemon knows about itself and its machine. Answers in every state of the daemon.
         pub async fn get_report(
             &mut self,
             request: impl tonic::IntoRequest<super::DiagnosisReportRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DiagnosisReport>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::DiagnosisReport>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Diagnosis/GetReport", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Diagnosis/GetReport",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Diagnosis", "GetReport"));
-            self.inner.unary(req, path, codec).await
         }
         /// Asks all managers for their reports at once, and says what is wrong. Answers in every state of the daemon, and without
         /// a quorum from what this manager knows.
         pub async fn diagnose(
             &mut self,
             request: impl tonic::IntoRequest<super::DiagnoseRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DiagnoseResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::DiagnoseResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Diagnosis/Diagnose", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Diagnosis/Diagnose",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Diagnosis", "Diagnose"));
-            self.inner.unary(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Diagnosis`.
 pub mod diagnosis_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with DiagnosisServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Diagnosis";
+    /// The methods that a [`DiagnosisServer`] calls.
     #[async_trait]
-    pub trait Diagnosis: std::marker::Send + std::marker::Sync + 'static {
+    pub trait Diagnosis: Send + Sync + 'static {
         /// What this daemon knows about itself and its machine. Answers in every state of the daemon.
         async fn get_report(
             &self,
             request: tonic::Request<super::DiagnosisReportRequest>,
-        ) -> std::result::Result<tonic::Response<super::DiagnosisReport>, tonic::Status>;
+        ) -> Result<tonic::Response<super::DiagnosisReport>, tonic::Status>;
         /// Asks all managers for their reports at once, and says what is wrong. Answers in every state of the daemon, and without
         /// a quorum from what this manager knows.
         async fn diagnose(
             &self,
             request: tonic::Request<super::DiagnoseRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DiagnoseResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::DiagnoseResponse>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct DiagnosisServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> DiagnosisServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for DiagnosisServer<T>
+    pub struct DiagnosisServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(DiagnosisServer);
+    impl<T, B> Service<http::Request<B>> for DiagnosisServer<T>
     where
         T: Diagnosis,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.Diagnosis/GetReport" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetReportSvc<T: Diagnosis>(pub Arc<T>);
-                    impl<
-                        T: Diagnosis,
-                    > tonic::server::UnaryService<super::DiagnosisReportRequest>
-                    for GetReportSvc<T> {
-                        type Response = super::DiagnosisReport;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DiagnosisReportRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Diagnosis>::get_report(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetReportSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::get_report(service, call))
                 }
                 "/skep.v1.Diagnosis/Diagnose" => {
-                    #[allow(non_camel_case_types)]
-                    struct DiagnoseSvc<T: Diagnosis>(pub Arc<T>);
-                    impl<
-                        T: Diagnosis,
-                    > tonic::server::UnaryService<super::DiagnoseRequest>
-                    for DiagnoseSvc<T> {
-                        type Response = super::DiagnoseResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DiagnoseRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Diagnosis>::diagnose(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DiagnoseSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::diagnose(service, call))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for DiagnosisServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.Diagnosis";
-    impl<T> tonic::server::NamedService for DiagnosisServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7027,321 +3181,93 @@ pub struct ListTaskPagesRequest {
     #[prost(bool, tag = "2")]
     pub brief: bool,
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(ListTaskPagesRequest);
+/// The client of `Lists`.
 pub mod lists_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct ListsClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl ListsClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(ListsClient);
     impl<T> ListsClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> ListsClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            ListsClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         /// The tasks of Control.ListTasks, from one view of the called manager's store, which has every acknowledged write.
         /// Fails with UNAVAILABLE if the leader does not confirm that promptly; Control.ListTasks then waits for one.
         pub async fn list_task_pages(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTaskPagesRequest>,
-        ) -> std::result::Result<
+        ) -> Result<
             tonic::Response<
-                tonic::codec::Streaming<
+                tonic::Streaming<
                     super::super::super::docker::swarmkit::v1::ListTasksResponse,
                 >,
             >,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .server_streaming("/skep.v1.Lists/ListTaskPages", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Lists/ListTaskPages",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Lists", "ListTaskPages"));
-            self.inner.server_streaming(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Lists`.
 pub mod lists_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with ListsServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Lists";
+    /// The methods that a [`ListsServer`] calls.
     #[async_trait]
-    pub trait Lists: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the ListTaskPages method.
-        type ListTaskPagesStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<
+    pub trait Lists: Send + Sync + 'static {
+        /// The responses of `list_task_pages`.
+        type ListTaskPagesStream: tokio_stream::Stream<
+                Item = Result<
                     super::super::super::docker::swarmkit::v1::ListTasksResponse,
                     tonic::Status,
                 >,
             >
-            + std::marker::Send
+            + Send
             + 'static;
         /// The tasks of Control.ListTasks, from one view of the called manager's store, which has every acknowledged write.
         /// Fails with UNAVAILABLE if the leader does not confirm that promptly; Control.ListTasks then waits for one.
         async fn list_task_pages(
             &self,
             request: tonic::Request<super::ListTaskPagesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<Self::ListTaskPagesStream>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<Self::ListTaskPagesStream>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct ListsServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> ListsServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for ListsServer<T>
+    pub struct ListsServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(ListsServer);
+    impl<T, B> Service<http::Request<B>> for ListsServer<T>
     where
         T: Lists,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.Lists/ListTaskPages" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListTaskPagesSvc<T: Lists>(pub Arc<T>);
-                    impl<
-                        T: Lists,
-                    > tonic::server::ServerStreamingService<super::ListTaskPagesRequest>
-                    for ListTaskPagesSvc<T> {
-                        type Response = super::super::super::docker::swarmkit::v1::ListTasksResponse;
-                        type ResponseStream = T::ListTaskPagesStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListTaskPagesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Lists>::list_task_pages(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListTaskPagesSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .server_streaming(
+                            request,
+                            |service, call| T::list_task_pages(service, call),
+                        )
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for ListsServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.Lists";
-    impl<T> tonic::server::NamedService for ListsServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7506,518 +3432,127 @@ impl DeadlineAction {
         }
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(DrainRequest);
+crate::grpc::impl_wire!(DrainResponse);
+crate::grpc::impl_wire!(RebalanceRequest);
+crate::grpc::impl_wire!(RebalanceResponse);
+crate::grpc::impl_wire!(CancelRebalanceRequest);
+crate::grpc::impl_wire!(CancelRebalanceResponse);
+crate::grpc::impl_wire!(ListMovesRequest);
+crate::grpc::impl_wire!(ListMovesResponse);
+/// The client of `Moves`.
 pub mod moves_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct MovesClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl MovesClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(MovesClient);
     impl<T> MovesClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> MovesClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            MovesClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         /// Begins to empty nodes. They take no new tasks, and their tasks move as the services allow. An empty node is drained.
         pub async fn drain(
             &mut self,
             request: impl tonic::IntoRequest<super::DrainRequest>,
-        ) -> std::result::Result<tonic::Response<super::DrainResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Moves/Drain");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Moves", "Drain"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::DrainResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Moves/Drain", request.into_request()).await
         }
         /// Plans the fewest moves that spread the tasks evenly again, and begins them.
         pub async fn rebalance(
             &mut self,
             request: impl tonic::IntoRequest<super::RebalanceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RebalanceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Moves/Rebalance");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Moves", "Rebalance"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::RebalanceResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Moves/Rebalance", request.into_request()).await
         }
         /// Stops a rebalance. Tasks that still run where they were stay there.
         pub async fn cancel_rebalance(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelRebalanceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CancelRebalanceResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::CancelRebalanceResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Moves/CancelRebalance", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Moves/CancelRebalance",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Moves", "CancelRebalance"));
-            self.inner.unary(req, path, codec).await
         }
         /// The tasks that are to move, and what each of them waits for.
         pub async fn list_moves(
             &mut self,
             request: impl tonic::IntoRequest<super::ListMovesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListMovesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Moves/ListMoves");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Moves", "ListMoves"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::ListMovesResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Moves/ListMoves", request.into_request()).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Moves`.
 pub mod moves_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with MovesServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Moves";
+    /// The methods that a [`MovesServer`] calls.
     #[async_trait]
-    pub trait Moves: std::marker::Send + std::marker::Sync + 'static {
+    pub trait Moves: Send + Sync + 'static {
         /// Begins to empty nodes. They take no new tasks, and their tasks move as the services allow. An empty node is drained.
         async fn drain(
             &self,
             request: tonic::Request<super::DrainRequest>,
-        ) -> std::result::Result<tonic::Response<super::DrainResponse>, tonic::Status>;
+        ) -> Result<tonic::Response<super::DrainResponse>, tonic::Status>;
         /// Plans the fewest moves that spread the tasks evenly again, and begins them.
         async fn rebalance(
             &self,
             request: tonic::Request<super::RebalanceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RebalanceResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::RebalanceResponse>, tonic::Status>;
         /// Stops a rebalance. Tasks that still run where they were stay there.
         async fn cancel_rebalance(
             &self,
             request: tonic::Request<super::CancelRebalanceRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CancelRebalanceResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::CancelRebalanceResponse>, tonic::Status>;
         /// The tasks that are to move, and what each of them waits for.
         async fn list_moves(
             &self,
             request: tonic::Request<super::ListMovesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListMovesResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ListMovesResponse>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct MovesServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> MovesServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for MovesServer<T>
+    pub struct MovesServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(MovesServer);
+    impl<T, B> Service<http::Request<B>> for MovesServer<T>
     where
         T: Moves,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.Moves/Drain" => {
-                    #[allow(non_camel_case_types)]
-                    struct DrainSvc<T: Moves>(pub Arc<T>);
-                    impl<T: Moves> tonic::server::UnaryService<super::DrainRequest>
-                    for DrainSvc<T> {
-                        type Response = super::DrainResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DrainRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Moves>::drain(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DrainSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::drain(service, call))
                 }
                 "/skep.v1.Moves/Rebalance" => {
-                    #[allow(non_camel_case_types)]
-                    struct RebalanceSvc<T: Moves>(pub Arc<T>);
-                    impl<T: Moves> tonic::server::UnaryService<super::RebalanceRequest>
-                    for RebalanceSvc<T> {
-                        type Response = super::RebalanceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RebalanceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Moves>::rebalance(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RebalanceSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::rebalance(service, call))
                 }
                 "/skep.v1.Moves/CancelRebalance" => {
-                    #[allow(non_camel_case_types)]
-                    struct CancelRebalanceSvc<T: Moves>(pub Arc<T>);
-                    impl<
-                        T: Moves,
-                    > tonic::server::UnaryService<super::CancelRebalanceRequest>
-                    for CancelRebalanceSvc<T> {
-                        type Response = super::CancelRebalanceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CancelRebalanceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Moves>::cancel_rebalance(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CancelRebalanceSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::cancel_rebalance(service, call),
+                        )
                 }
                 "/skep.v1.Moves/ListMoves" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListMovesSvc<T: Moves>(pub Arc<T>);
-                    impl<T: Moves> tonic::server::UnaryService<super::ListMovesRequest>
-                    for ListMovesSvc<T> {
-                        type Response = super::ListMovesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListMovesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Moves>::list_moves(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListMovesSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::list_moves(service, call))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for MovesServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.Moves";
-    impl<T> tonic::server::NamedService for MovesServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8037,294 +3572,70 @@ pub struct PairRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PairResponse {}
-/// Generated client implementations.
+crate::grpc::impl_wire!(PairRequest);
+crate::grpc::impl_wire!(PairResponse);
+/// The client of `Pairing`.
 pub mod pairing_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct PairingClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl PairingClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(PairingClient);
     impl<T> PairingClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> PairingClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            PairingClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         /// Records which engine runs on the caller's machine. Repeating a call changes nothing.
         pub async fn pair(
             &mut self,
             request: impl tonic::IntoRequest<super::PairRequest>,
-        ) -> std::result::Result<tonic::Response<super::PairResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Pairing/Pair");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Pairing", "Pair"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::PairResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Pairing/Pair", request.into_request()).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Pairing`.
 pub mod pairing_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with PairingServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Pairing";
+    /// The methods that a [`PairingServer`] calls.
     #[async_trait]
-    pub trait Pairing: std::marker::Send + std::marker::Sync + 'static {
+    pub trait Pairing: Send + Sync + 'static {
         /// Records which engine runs on the caller's machine. Repeating a call changes nothing.
         async fn pair(
             &self,
             request: tonic::Request<super::PairRequest>,
-        ) -> std::result::Result<tonic::Response<super::PairResponse>, tonic::Status>;
+        ) -> Result<tonic::Response<super::PairResponse>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct PairingServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> PairingServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for PairingServer<T>
+    pub struct PairingServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(PairingServer);
+    impl<T, B> Service<http::Request<B>> for PairingServer<T>
     where
         T: Pairing,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.Pairing/Pair" => {
-                    #[allow(non_camel_case_types)]
-                    struct PairSvc<T: Pairing>(pub Arc<T>);
-                    impl<T: Pairing> tonic::server::UnaryService<super::PairRequest>
-                    for PairSvc<T> {
-                        type Response = super::PairResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PairRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Pairing>::pair(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PairSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::pair(service, call))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for PairingServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.Pairing";
-    impl<T> tonic::server::NamedService for PairingServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8340,97 +3651,23 @@ pub struct RaftFrameAck {
     #[prost(uint64, tag = "1")]
     pub ack: u64,
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(RaftFrame);
+crate::grpc::impl_wire!(RaftFrameAck);
+/// The client of `RaftStream`.
 pub mod raft_stream_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct RaftStreamClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl RaftStreamClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(RaftStreamClient);
     impl<T> RaftStreamClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> RaftStreamClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            RaftStreamClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         /// The caller sends frames for as long as both sides live; the order of messages is kept. The first frame is empty
         /// and asks for an acknowledgement: messages follow once the call is accepted, so that none is lost on a peer that
         /// does not know this service. Snapshots go the other way, in chunks, so that heartbeats need not wait for them.
@@ -8438,47 +3675,34 @@ pub mod raft_stream_client {
         pub async fn exchange(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::RaftFrame>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::RaftFrameAck>>,
+        ) -> Result<
+            tonic::Response<tonic::Streaming<super::RaftFrameAck>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .streaming(
+                    "/skep.v1.RaftStream/Exchange",
+                    request
+                        .into_streaming_request()
+                        .map(crate::grpc::client::Requests::new),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.RaftStream/Exchange",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.RaftStream", "Exchange"));
-            self.inner.streaming(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `RaftStream`.
 pub mod raft_stream_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with RaftStreamServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.RaftStream";
+    /// The methods that a [`RaftStreamServer`] calls.
     #[async_trait]
-    pub trait RaftStream: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the Exchange method.
-        type ExchangeStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::RaftFrameAck, tonic::Status>,
+    pub trait RaftStream: Send + Sync + 'static {
+        /// The responses of `exchange`.
+        type ExchangeStream: tokio_stream::Stream<
+                Item = Result<super::RaftFrameAck, tonic::Status>,
             >
-            + std::marker::Send
+            + Send
             + 'static;
         /// The caller sends frames for as long as both sides live; the order of messages is kept. The first frame is empty
         /// and asks for an acknowledgement: messages follow once the call is accepted, so that none is lost on a peer that
@@ -8487,166 +3711,32 @@ pub mod raft_stream_server {
         async fn exchange(
             &self,
             request: tonic::Request<tonic::Streaming<super::RaftFrame>>,
-        ) -> std::result::Result<tonic::Response<Self::ExchangeStream>, tonic::Status>;
+        ) -> Result<tonic::Response<Self::ExchangeStream>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct RaftStreamServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> RaftStreamServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for RaftStreamServer<T>
+    pub struct RaftStreamServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(RaftStreamServer);
+    impl<T, B> Service<http::Request<B>> for RaftStreamServer<T>
     where
         T: RaftStream,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.RaftStream/Exchange" => {
-                    #[allow(non_camel_case_types)]
-                    struct ExchangeSvc<T: RaftStream>(pub Arc<T>);
-                    impl<T: RaftStream> tonic::server::StreamingService<super::RaftFrame>
-                    for ExchangeSvc<T> {
-                        type Response = super::RaftFrameAck;
-                        type ResponseStream = T::ExchangeStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<tonic::Streaming<super::RaftFrame>>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as RaftStream>::exchange(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ExchangeSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.streaming(request, |service, call| T::exchange(service, call))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for RaftStreamServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.RaftStream";
-    impl<T> tonic::server::NamedService for RaftStreamServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8858,371 +3948,91 @@ impl PlannedAction {
         }
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(ExplainRequest);
+crate::grpc::impl_wire!(ExplainResponse);
+crate::grpc::impl_wire!(PlanRequest);
+crate::grpc::impl_wire!(PlanResponse);
+/// The client of `Scheduling`.
 pub mod scheduling_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct SchedulingClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl SchedulingClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(SchedulingClient);
     impl<T> SchedulingClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> SchedulingClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            SchedulingClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         /// Why one task, or the tasks of one service, are where they are; for those that wait, node by node and filter by
         /// filter, with what would help.
         pub async fn explain(
             &mut self,
             request: impl tonic::IntoRequest<super::ExplainRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExplainResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ExplainResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Scheduling/Explain", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Scheduling/Explain",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Scheduling", "Explain"));
-            self.inner.unary(req, path, codec).await
         }
         /// What creating or updating a service would do to its tasks, and which node each new one would go to.
         pub async fn plan(
             &mut self,
             request: impl tonic::IntoRequest<super::PlanRequest>,
-        ) -> std::result::Result<tonic::Response<super::PlanResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Scheduling/Plan");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Scheduling", "Plan"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::PlanResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Scheduling/Plan", request.into_request()).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Scheduling`.
 pub mod scheduling_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with SchedulingServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Scheduling";
+    /// The methods that a [`SchedulingServer`] calls.
     #[async_trait]
-    pub trait Scheduling: std::marker::Send + std::marker::Sync + 'static {
+    pub trait Scheduling: Send + Sync + 'static {
         /// Why one task, or the tasks of one service, are where they are; for those that wait, node by node and filter by
         /// filter, with what would help.
         async fn explain(
             &self,
             request: tonic::Request<super::ExplainRequest>,
-        ) -> std::result::Result<tonic::Response<super::ExplainResponse>, tonic::Status>;
+        ) -> Result<tonic::Response<super::ExplainResponse>, tonic::Status>;
         /// What creating or updating a service would do to its tasks, and which node each new one would go to.
         async fn plan(
             &self,
             request: tonic::Request<super::PlanRequest>,
-        ) -> std::result::Result<tonic::Response<super::PlanResponse>, tonic::Status>;
+        ) -> Result<tonic::Response<super::PlanResponse>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct SchedulingServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> SchedulingServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for SchedulingServer<T>
+    pub struct SchedulingServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(SchedulingServer);
+    impl<T, B> Service<http::Request<B>> for SchedulingServer<T>
     where
         T: Scheduling,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.Scheduling/Explain" => {
-                    #[allow(non_camel_case_types)]
-                    struct ExplainSvc<T: Scheduling>(pub Arc<T>);
-                    impl<
-                        T: Scheduling,
-                    > tonic::server::UnaryService<super::ExplainRequest>
-                    for ExplainSvc<T> {
-                        type Response = super::ExplainResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ExplainRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Scheduling>::explain(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ExplainSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::explain(service, call))
                 }
                 "/skep.v1.Scheduling/Plan" => {
-                    #[allow(non_camel_case_types)]
-                    struct PlanSvc<T: Scheduling>(pub Arc<T>);
-                    impl<T: Scheduling> tonic::server::UnaryService<super::PlanRequest>
-                    for PlanSvc<T> {
-                        type Response = super::PlanResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PlanRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Scheduling>::plan(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PlanSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::plan(service, call))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for SchedulingServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.Scheduling";
-    impl<T> tonic::server::NamedService for SchedulingServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9268,492 +4078,156 @@ pub mod heartbeats_response {
         pub period: ::core::option::Option<::prost_types::Duration>,
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(ResumeSessionRequest);
+crate::grpc::impl_wire!(ResumeAssignmentsRequest);
+crate::grpc::impl_wire!(HeartbeatsRequest);
+crate::grpc::impl_wire!(HeartbeatsResponse);
+/// The client of `Sessions`.
 pub mod sessions_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct SessionsClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl SessionsClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(SessionsClient);
     impl<T> SessionsClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> SessionsClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            SessionsClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         /// Continues the stream of Dispatcher.Session that an earlier leader began. Called in the worker's name. Fails if the
         /// node has another session, or is down, or if this leader has waited too long for it.
         pub async fn resume_session(
             &mut self,
             request: impl tonic::IntoRequest<super::ResumeSessionRequest>,
-        ) -> std::result::Result<
+        ) -> Result<
             tonic::Response<
-                tonic::codec::Streaming<
+                tonic::Streaming<
                     super::super::super::docker::swarmkit::v1::SessionMessage,
                 >,
             >,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .server_streaming(
+                    "/skep.v1.Sessions/ResumeSession",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Sessions/ResumeSession",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Sessions", "ResumeSession"));
-            self.inner.server_streaming(req, path, codec).await
         }
         /// The same for Dispatcher.Assignments. The first message has the complete set.
         pub async fn resume_assignments(
             &mut self,
             request: impl tonic::IntoRequest<super::ResumeAssignmentsRequest>,
-        ) -> std::result::Result<
+        ) -> Result<
             tonic::Response<
-                tonic::codec::Streaming<
+                tonic::Streaming<
                     super::super::super::docker::swarmkit::v1::AssignmentsMessage,
                 >,
             >,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .server_streaming(
+                    "/skep.v1.Sessions/ResumeAssignments",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Sessions/ResumeAssignments",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Sessions", "ResumeAssignments"));
-            self.inner.server_streaming(req, path, codec).await
         }
         /// Dispatcher.Heartbeat for many nodes.
         pub async fn heartbeats(
             &mut self,
             request: impl tonic::IntoRequest<super::HeartbeatsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HeartbeatsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::HeartbeatsResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Sessions/Heartbeats", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Sessions/Heartbeats",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Sessions", "Heartbeats"));
-            self.inner.unary(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Sessions`.
 pub mod sessions_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with SessionsServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Sessions";
+    /// The methods that a [`SessionsServer`] calls.
     #[async_trait]
-    pub trait Sessions: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the ResumeSession method.
-        type ResumeSessionStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<
+    pub trait Sessions: Send + Sync + 'static {
+        /// The responses of `resume_session`.
+        type ResumeSessionStream: tokio_stream::Stream<
+                Item = Result<
                     super::super::super::docker::swarmkit::v1::SessionMessage,
                     tonic::Status,
                 >,
             >
-            + std::marker::Send
+            + Send
             + 'static;
         /// Continues the stream of Dispatcher.Session that an earlier leader began. Called in the worker's name. Fails if the
         /// node has another session, or is down, or if this leader has waited too long for it.
         async fn resume_session(
             &self,
             request: tonic::Request<super::ResumeSessionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<Self::ResumeSessionStream>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the ResumeAssignments method.
-        type ResumeAssignmentsStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<
+        ) -> Result<tonic::Response<Self::ResumeSessionStream>, tonic::Status>;
+        /// The responses of `resume_assignments`.
+        type ResumeAssignmentsStream: tokio_stream::Stream<
+                Item = Result<
                     super::super::super::docker::swarmkit::v1::AssignmentsMessage,
                     tonic::Status,
                 >,
             >
-            + std::marker::Send
+            + Send
             + 'static;
         /// The same for Dispatcher.Assignments. The first message has the complete set.
         async fn resume_assignments(
             &self,
             request: tonic::Request<super::ResumeAssignmentsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<Self::ResumeAssignmentsStream>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<Self::ResumeAssignmentsStream>, tonic::Status>;
         /// Dispatcher.Heartbeat for many nodes.
         async fn heartbeats(
             &self,
             request: tonic::Request<super::HeartbeatsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HeartbeatsResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::HeartbeatsResponse>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct SessionsServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> SessionsServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for SessionsServer<T>
+    pub struct SessionsServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(SessionsServer);
+    impl<T, B> Service<http::Request<B>> for SessionsServer<T>
     where
         T: Sessions,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.Sessions/ResumeSession" => {
-                    #[allow(non_camel_case_types)]
-                    struct ResumeSessionSvc<T: Sessions>(pub Arc<T>);
-                    impl<
-                        T: Sessions,
-                    > tonic::server::ServerStreamingService<super::ResumeSessionRequest>
-                    for ResumeSessionSvc<T> {
-                        type Response = super::super::super::docker::swarmkit::v1::SessionMessage;
-                        type ResponseStream = T::ResumeSessionStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ResumeSessionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Sessions>::resume_session(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ResumeSessionSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .server_streaming(
+                            request,
+                            |service, call| T::resume_session(service, call),
+                        )
                 }
                 "/skep.v1.Sessions/ResumeAssignments" => {
-                    #[allow(non_camel_case_types)]
-                    struct ResumeAssignmentsSvc<T: Sessions>(pub Arc<T>);
-                    impl<
-                        T: Sessions,
-                    > tonic::server::ServerStreamingService<
-                        super::ResumeAssignmentsRequest,
-                    > for ResumeAssignmentsSvc<T> {
-                        type Response = super::super::super::docker::swarmkit::v1::AssignmentsMessage;
-                        type ResponseStream = T::ResumeAssignmentsStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ResumeAssignmentsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Sessions>::resume_assignments(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ResumeAssignmentsSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .server_streaming(
+                            request,
+                            |service, call| T::resume_assignments(service, call),
+                        )
                 }
                 "/skep.v1.Sessions/Heartbeats" => {
-                    #[allow(non_camel_case_types)]
-                    struct HeartbeatsSvc<T: Sessions>(pub Arc<T>);
-                    impl<
-                        T: Sessions,
-                    > tonic::server::UnaryService<super::HeartbeatsRequest>
-                    for HeartbeatsSvc<T> {
-                        type Response = super::HeartbeatsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HeartbeatsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Sessions>::heartbeats(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HeartbeatsSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::heartbeats(service, call))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for SessionsServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.Sessions";
-    impl<T> tonic::server::NamedService for SessionsServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 /// Stored as a resource. A field that is not set has its default.
@@ -9846,314 +4320,90 @@ pub struct TaskSummary {
     #[prost(int64, tag = "14")]
     pub reserved_memory_bytes: i64,
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(WatchSummariesRequest);
+crate::grpc::impl_wire!(WatchSummariesResponse);
+/// The client of `Summaries`.
 pub mod summaries_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct SummariesClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl SummariesClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(SummariesClient);
     impl<T> SummariesClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> SummariesClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            SummariesClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         /// Begins with an empty message. Everything that this manager commits afterwards follows, several commits in one
         /// message when they come quickly. Ends with ABORTED if the client is too slow.
         pub async fn watch_summaries(
             &mut self,
             request: impl tonic::IntoRequest<super::WatchSummariesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::WatchSummariesResponse>>,
+        ) -> Result<
+            tonic::Response<tonic::Streaming<super::WatchSummariesResponse>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
+            self.caller
+                .server_streaming(
+                    "/skep.v1.Summaries/WatchSummaries",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Summaries/WatchSummaries",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Summaries", "WatchSummaries"));
-            self.inner.server_streaming(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Summaries`.
 pub mod summaries_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with SummariesServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Summaries";
+    /// The methods that a [`SummariesServer`] calls.
     #[async_trait]
-    pub trait Summaries: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the WatchSummaries method.
-        type WatchSummariesStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::WatchSummariesResponse, tonic::Status>,
+    pub trait Summaries: Send + Sync + 'static {
+        /// The responses of `watch_summaries`.
+        type WatchSummariesStream: tokio_stream::Stream<
+                Item = Result<super::WatchSummariesResponse, tonic::Status>,
             >
-            + std::marker::Send
+            + Send
             + 'static;
         /// Begins with an empty message. Everything that this manager commits afterwards follows, several commits in one
         /// message when they come quickly. Ends with ABORTED if the client is too slow.
         async fn watch_summaries(
             &self,
             request: tonic::Request<super::WatchSummariesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<Self::WatchSummariesStream>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<Self::WatchSummariesStream>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct SummariesServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> SummariesServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for SummariesServer<T>
+    pub struct SummariesServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(SummariesServer);
+    impl<T, B> Service<http::Request<B>> for SummariesServer<T>
     where
         T: Summaries,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.Summaries/WatchSummaries" => {
-                    #[allow(non_camel_case_types)]
-                    struct WatchSummariesSvc<T: Summaries>(pub Arc<T>);
-                    impl<
-                        T: Summaries,
-                    > tonic::server::ServerStreamingService<super::WatchSummariesRequest>
-                    for WatchSummariesSvc<T> {
-                        type Response = super::WatchSummariesResponse;
-                        type ResponseStream = T::WatchSummariesStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WatchSummariesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Summaries>::watch_summaries(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WatchSummariesSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .server_streaming(
+                            request,
+                            |service, call| T::watch_summaries(service, call),
+                        )
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for SummariesServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.Summaries";
-    impl<T> tonic::server::NamedService for SummariesServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10533,1863 +4783,456 @@ impl CredentialKind {
         }
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(CreateUserRequest);
+crate::grpc::impl_wire!(CreateUserResponse);
+crate::grpc::impl_wire!(ListUsersRequest);
+crate::grpc::impl_wire!(ListUsersResponse);
+crate::grpc::impl_wire!(RemoveUserRequest);
+crate::grpc::impl_wire!(RemoveUserResponse);
+crate::grpc::impl_wire!(AddGrantRequest);
+crate::grpc::impl_wire!(AddGrantResponse);
+crate::grpc::impl_wire!(RemoveGrantRequest);
+crate::grpc::impl_wire!(RemoveGrantResponse);
+crate::grpc::impl_wire!(CreateTokenRequest);
+crate::grpc::impl_wire!(CreateTokenResponse);
+crate::grpc::impl_wire!(CreateCertificateRequest);
+crate::grpc::impl_wire!(CreateCertificateResponse);
+crate::grpc::impl_wire!(RemoveCredentialRequest);
+crate::grpc::impl_wire!(RemoveCredentialResponse);
+crate::grpc::impl_wire!(GetPolicyRequest);
+crate::grpc::impl_wire!(StackPolicy);
+crate::grpc::impl_wire!(UpdatePolicyRequest);
+crate::grpc::impl_wire!(SetProviderRequest);
+crate::grpc::impl_wire!(SetProviderResponse);
+crate::grpc::impl_wire!(ListProvidersRequest);
+crate::grpc::impl_wire!(ListProvidersResponse);
+crate::grpc::impl_wire!(RemoveProviderRequest);
+crate::grpc::impl_wire!(RemoveProviderResponse);
+/// The client of `Users`.
 pub mod users_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
     /// What administrators manage.
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct UsersClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl UsersClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(UsersClient);
     impl<T> UsersClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> UsersClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            UsersClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         pub async fn create_user(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateUserRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateUserResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Users/CreateUser");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Users", "CreateUser"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::CreateUserResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Users/CreateUser", request.into_request()).await
         }
         pub async fn list_users(
             &mut self,
             request: impl tonic::IntoRequest<super::ListUsersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListUsersResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Users/ListUsers");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Users", "ListUsers"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::ListUsersResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Users/ListUsers", request.into_request()).await
         }
         /// Removes a user or a group, with its grants and credentials.
         pub async fn remove_user(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveUserRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveUserResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Users/RemoveUser");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Users", "RemoveUser"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::RemoveUserResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Users/RemoveUser", request.into_request()).await
         }
         /// Creates a group if it does not exist.
         pub async fn add_grant(
             &mut self,
             request: impl tonic::IntoRequest<super::AddGrantRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AddGrantResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Users/AddGrant");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Users", "AddGrant"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::AddGrantResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Users/AddGrant", request.into_request()).await
         }
         pub async fn remove_grant(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveGrantRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveGrantResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Users/RemoveGrant",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Users", "RemoveGrant"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::RemoveGrantResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Users/RemoveGrant", request.into_request()).await
         }
         pub async fn create_token(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateTokenRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateTokenResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Users/CreateToken",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Users", "CreateToken"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::CreateTokenResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Users/CreateToken", request.into_request()).await
         }
         pub async fn create_certificate(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateCertificateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateCertificateResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::CreateCertificateResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Users/CreateCertificate", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Users/CreateCertificate",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Users", "CreateCertificate"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn remove_credential(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveCredentialRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveCredentialResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::RemoveCredentialResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Users/RemoveCredential", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Users/RemoveCredential",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Users", "RemoveCredential"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn get_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::GetPolicyRequest>,
-        ) -> std::result::Result<tonic::Response<super::StackPolicy>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/skep.v1.Users/GetPolicy");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Users", "GetPolicy"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::StackPolicy>, tonic::Status> {
+            self.caller.unary("/skep.v1.Users/GetPolicy", request.into_request()).await
         }
         pub async fn update_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdatePolicyRequest>,
-        ) -> std::result::Result<tonic::Response<super::StackPolicy>, tonic::Status> {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::StackPolicy>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Users/UpdatePolicy", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Users/UpdatePolicy",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Users", "UpdatePolicy"));
-            self.inner.unary(req, path, codec).await
         }
         /// Creates or replaces a provider, after reading its metadata and keys.
         pub async fn set_provider(
             &mut self,
             request: impl tonic::IntoRequest<super::SetProviderRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetProviderResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Users/SetProvider",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("skep.v1.Users", "SetProvider"));
-            self.inner.unary(req, path, codec).await
+        ) -> Result<tonic::Response<super::SetProviderResponse>, tonic::Status> {
+            self.caller.unary("/skep.v1.Users/SetProvider", request.into_request()).await
         }
         pub async fn list_providers(
             &mut self,
             request: impl tonic::IntoRequest<super::ListProvidersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListProvidersResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ListProvidersResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Users/ListProviders", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Users/ListProviders",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Users", "ListProviders"));
-            self.inner.unary(req, path, codec).await
         }
         /// Also removes its groups, and the users who signed in with it.
         pub async fn remove_provider(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveProviderRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveProviderResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::RemoveProviderResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Users/RemoveProvider", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Users/RemoveProvider",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Users", "RemoveProvider"));
-            self.inner.unary(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Users`.
 pub mod users_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with UsersServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Users";
+    /// The methods that a [`UsersServer`] calls.
     #[async_trait]
-    pub trait Users: std::marker::Send + std::marker::Sync + 'static {
+    pub trait Users: Send + Sync + 'static {
         async fn create_user(
             &self,
             request: tonic::Request<super::CreateUserRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateUserResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::CreateUserResponse>, tonic::Status>;
         async fn list_users(
             &self,
             request: tonic::Request<super::ListUsersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListUsersResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ListUsersResponse>, tonic::Status>;
         /// Removes a user or a group, with its grants and credentials.
         async fn remove_user(
             &self,
             request: tonic::Request<super::RemoveUserRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveUserResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::RemoveUserResponse>, tonic::Status>;
         /// Creates a group if it does not exist.
         async fn add_grant(
             &self,
             request: tonic::Request<super::AddGrantRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AddGrantResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::AddGrantResponse>, tonic::Status>;
         async fn remove_grant(
             &self,
             request: tonic::Request<super::RemoveGrantRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveGrantResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::RemoveGrantResponse>, tonic::Status>;
         async fn create_token(
             &self,
             request: tonic::Request<super::CreateTokenRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateTokenResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::CreateTokenResponse>, tonic::Status>;
         async fn create_certificate(
             &self,
             request: tonic::Request<super::CreateCertificateRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateCertificateResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::CreateCertificateResponse>, tonic::Status>;
         async fn remove_credential(
             &self,
             request: tonic::Request<super::RemoveCredentialRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveCredentialResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::RemoveCredentialResponse>, tonic::Status>;
         async fn get_policy(
             &self,
             request: tonic::Request<super::GetPolicyRequest>,
-        ) -> std::result::Result<tonic::Response<super::StackPolicy>, tonic::Status>;
+        ) -> Result<tonic::Response<super::StackPolicy>, tonic::Status>;
         async fn update_policy(
             &self,
             request: tonic::Request<super::UpdatePolicyRequest>,
-        ) -> std::result::Result<tonic::Response<super::StackPolicy>, tonic::Status>;
+        ) -> Result<tonic::Response<super::StackPolicy>, tonic::Status>;
         /// Creates or replaces a provider, after reading its metadata and keys.
         async fn set_provider(
             &self,
             request: tonic::Request<super::SetProviderRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetProviderResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::SetProviderResponse>, tonic::Status>;
         async fn list_providers(
             &self,
             request: tonic::Request<super::ListProvidersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListProvidersResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ListProvidersResponse>, tonic::Status>;
         /// Also removes its groups, and the users who signed in with it.
         async fn remove_provider(
             &self,
             request: tonic::Request<super::RemoveProviderRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveProviderResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::RemoveProviderResponse>, tonic::Status>;
     }
     /// What administrators manage.
     #[derive(Debug)]
-    pub struct UsersServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> UsersServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for UsersServer<T>
+    pub struct UsersServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(UsersServer);
+    impl<T, B> Service<http::Request<B>> for UsersServer<T>
     where
         T: Users,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.Users/CreateUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateUserSvc<T: Users>(pub Arc<T>);
-                    impl<T: Users> tonic::server::UnaryService<super::CreateUserRequest>
-                    for CreateUserSvc<T> {
-                        type Response = super::CreateUserResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateUserRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Users>::create_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateUserSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::create_user(service, call))
                 }
                 "/skep.v1.Users/ListUsers" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListUsersSvc<T: Users>(pub Arc<T>);
-                    impl<T: Users> tonic::server::UnaryService<super::ListUsersRequest>
-                    for ListUsersSvc<T> {
-                        type Response = super::ListUsersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListUsersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Users>::list_users(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListUsersSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::list_users(service, call))
                 }
                 "/skep.v1.Users/RemoveUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveUserSvc<T: Users>(pub Arc<T>);
-                    impl<T: Users> tonic::server::UnaryService<super::RemoveUserRequest>
-                    for RemoveUserSvc<T> {
-                        type Response = super::RemoveUserResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveUserRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Users>::remove_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveUserSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::remove_user(service, call))
                 }
                 "/skep.v1.Users/AddGrant" => {
-                    #[allow(non_camel_case_types)]
-                    struct AddGrantSvc<T: Users>(pub Arc<T>);
-                    impl<T: Users> tonic::server::UnaryService<super::AddGrantRequest>
-                    for AddGrantSvc<T> {
-                        type Response = super::AddGrantResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AddGrantRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Users>::add_grant(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AddGrantSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::add_grant(service, call))
                 }
                 "/skep.v1.Users/RemoveGrant" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveGrantSvc<T: Users>(pub Arc<T>);
-                    impl<T: Users> tonic::server::UnaryService<super::RemoveGrantRequest>
-                    for RemoveGrantSvc<T> {
-                        type Response = super::RemoveGrantResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveGrantRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Users>::remove_grant(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveGrantSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::remove_grant(service, call))
                 }
                 "/skep.v1.Users/CreateToken" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateTokenSvc<T: Users>(pub Arc<T>);
-                    impl<T: Users> tonic::server::UnaryService<super::CreateTokenRequest>
-                    for CreateTokenSvc<T> {
-                        type Response = super::CreateTokenResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateTokenRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Users>::create_token(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateTokenSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::create_token(service, call))
                 }
                 "/skep.v1.Users/CreateCertificate" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateCertificateSvc<T: Users>(pub Arc<T>);
-                    impl<
-                        T: Users,
-                    > tonic::server::UnaryService<super::CreateCertificateRequest>
-                    for CreateCertificateSvc<T> {
-                        type Response = super::CreateCertificateResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateCertificateRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Users>::create_certificate(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateCertificateSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::create_certificate(service, call),
+                        )
                 }
                 "/skep.v1.Users/RemoveCredential" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveCredentialSvc<T: Users>(pub Arc<T>);
-                    impl<
-                        T: Users,
-                    > tonic::server::UnaryService<super::RemoveCredentialRequest>
-                    for RemoveCredentialSvc<T> {
-                        type Response = super::RemoveCredentialResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveCredentialRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Users>::remove_credential(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveCredentialSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::remove_credential(service, call),
+                        )
                 }
                 "/skep.v1.Users/GetPolicy" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetPolicySvc<T: Users>(pub Arc<T>);
-                    impl<T: Users> tonic::server::UnaryService<super::GetPolicyRequest>
-                    for GetPolicySvc<T> {
-                        type Response = super::StackPolicy;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetPolicyRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Users>::get_policy(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetPolicySvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::get_policy(service, call))
                 }
                 "/skep.v1.Users/UpdatePolicy" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdatePolicySvc<T: Users>(pub Arc<T>);
-                    impl<
-                        T: Users,
-                    > tonic::server::UnaryService<super::UpdatePolicyRequest>
-                    for UpdatePolicySvc<T> {
-                        type Response = super::StackPolicy;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpdatePolicyRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Users>::update_policy(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdatePolicySvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::update_policy(service, call))
                 }
                 "/skep.v1.Users/SetProvider" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetProviderSvc<T: Users>(pub Arc<T>);
-                    impl<T: Users> tonic::server::UnaryService<super::SetProviderRequest>
-                    for SetProviderSvc<T> {
-                        type Response = super::SetProviderResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetProviderRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Users>::set_provider(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetProviderSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::set_provider(service, call))
                 }
                 "/skep.v1.Users/ListProviders" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListProvidersSvc<T: Users>(pub Arc<T>);
-                    impl<
-                        T: Users,
-                    > tonic::server::UnaryService<super::ListProvidersRequest>
-                    for ListProvidersSvc<T> {
-                        type Response = super::ListProvidersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListProvidersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Users>::list_providers(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListProvidersSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::list_providers(service, call))
                 }
                 "/skep.v1.Users/RemoveProvider" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveProviderSvc<T: Users>(pub Arc<T>);
-                    impl<
-                        T: Users,
-                    > tonic::server::UnaryService<super::RemoveProviderRequest>
-                    for RemoveProviderSvc<T> {
-                        type Response = super::RemoveProviderResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveProviderRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Users>::remove_provider(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveProviderSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::remove_provider(service, call),
+                        )
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for UsersServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.Users";
-    impl<T> tonic::server::NamedService for UsersServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(GetSignInOptionsRequest);
+crate::grpc::impl_wire!(GetSignInOptionsResponse);
+crate::grpc::impl_wire!(GetSignInUrlRequest);
+crate::grpc::impl_wire!(GetSignInUrlResponse);
+crate::grpc::impl_wire!(SignInRequest);
+crate::grpc::impl_wire!(SignInResponse);
+crate::grpc::impl_wire!(RecordSignInRequest);
+crate::grpc::impl_wire!(RecordSignInResponse);
+crate::grpc::impl_wire!(SignOutRequest);
+crate::grpc::impl_wire!(SignOutResponse);
+crate::grpc::impl_wire!(GetIdentityRequest);
+crate::grpc::impl_wire!(GetIdentityResponse);
+/// The client of `Authentication`.
 pub mod authentication_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
     /// What everybody may call.
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct AuthenticationClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl AuthenticationClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(AuthenticationClient);
     impl<T> AuthenticationClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> AuthenticationClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            AuthenticationClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         pub async fn get_sign_in_options(
             &mut self,
             request: impl tonic::IntoRequest<super::GetSignInOptionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetSignInOptionsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::GetSignInOptionsResponse>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/skep.v1.Authentication/GetSignInOptions",
+                    request.into_request(),
+                )
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Authentication/GetSignInOptions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Authentication", "GetSignInOptions"));
-            self.inner.unary(req, path, codec).await
         }
         /// The page of a provider at which a person signs in.
         pub async fn get_sign_in_url(
             &mut self,
             request: impl tonic::IntoRequest<super::GetSignInUrlRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetSignInUrlResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::GetSignInUrlResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Authentication/GetSignInUrl", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Authentication/GetSignInUrl",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Authentication", "GetSignInUrl"));
-            self.inner.unary(req, path, codec).await
         }
         /// Exchanges an authorization code or an ID token for a token of this swarm.
         pub async fn sign_in(
             &mut self,
             request: impl tonic::IntoRequest<super::SignInRequest>,
-        ) -> std::result::Result<tonic::Response<super::SignInResponse>, tonic::Status> {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::SignInResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Authentication/SignIn", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Authentication/SignIn",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Authentication", "SignIn"));
-            self.inner.unary(req, path, codec).await
         }
         /// Adds a sign-in that a client has checked itself to the audit log. Fails with UNAUTHENTICATED for a refused one.
         pub async fn record_sign_in(
             &mut self,
             request: impl tonic::IntoRequest<super::RecordSignInRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RecordSignInResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::RecordSignInResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Authentication/RecordSignIn", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Authentication/RecordSignIn",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Authentication", "RecordSignIn"));
-            self.inner.unary(req, path, codec).await
         }
         /// Ends the caller's token, if it comes from SignIn.
         pub async fn sign_out(
             &mut self,
             request: impl tonic::IntoRequest<super::SignOutRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SignOutResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::SignOutResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Authentication/SignOut", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Authentication/SignOut",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Authentication", "SignOut"));
-            self.inner.unary(req, path, codec).await
         }
         /// Who the caller is.
         pub async fn get_identity(
             &mut self,
             request: impl tonic::IntoRequest<super::GetIdentityRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetIdentityResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::GetIdentityResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Authentication/GetIdentity", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Authentication/GetIdentity",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Authentication", "GetIdentity"));
-            self.inner.unary(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Authentication`.
 pub mod authentication_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with AuthenticationServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Authentication";
+    /// The methods that a [`AuthenticationServer`] calls.
     #[async_trait]
-    pub trait Authentication: std::marker::Send + std::marker::Sync + 'static {
+    pub trait Authentication: Send + Sync + 'static {
         async fn get_sign_in_options(
             &self,
             request: tonic::Request<super::GetSignInOptionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetSignInOptionsResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::GetSignInOptionsResponse>, tonic::Status>;
         /// The page of a provider at which a person signs in.
         async fn get_sign_in_url(
             &self,
             request: tonic::Request<super::GetSignInUrlRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetSignInUrlResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::GetSignInUrlResponse>, tonic::Status>;
         /// Exchanges an authorization code or an ID token for a token of this swarm.
         async fn sign_in(
             &self,
             request: tonic::Request<super::SignInRequest>,
-        ) -> std::result::Result<tonic::Response<super::SignInResponse>, tonic::Status>;
+        ) -> Result<tonic::Response<super::SignInResponse>, tonic::Status>;
         /// Adds a sign-in that a client has checked itself to the audit log. Fails with UNAUTHENTICATED for a refused one.
         async fn record_sign_in(
             &self,
             request: tonic::Request<super::RecordSignInRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RecordSignInResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::RecordSignInResponse>, tonic::Status>;
         /// Ends the caller's token, if it comes from SignIn.
         async fn sign_out(
             &self,
             request: tonic::Request<super::SignOutRequest>,
-        ) -> std::result::Result<tonic::Response<super::SignOutResponse>, tonic::Status>;
+        ) -> Result<tonic::Response<super::SignOutResponse>, tonic::Status>;
         /// Who the caller is.
         async fn get_identity(
             &self,
             request: tonic::Request<super::GetIdentityRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetIdentityResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::GetIdentityResponse>, tonic::Status>;
     }
     /// What everybody may call.
     #[derive(Debug)]
-    pub struct AuthenticationServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> AuthenticationServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for AuthenticationServer<T>
+    pub struct AuthenticationServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(AuthenticationServer);
+    impl<T, B> Service<http::Request<B>> for AuthenticationServer<T>
     where
         T: Authentication,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.Authentication/GetSignInOptions" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSignInOptionsSvc<T: Authentication>(pub Arc<T>);
-                    impl<
-                        T: Authentication,
-                    > tonic::server::UnaryService<super::GetSignInOptionsRequest>
-                    for GetSignInOptionsSvc<T> {
-                        type Response = super::GetSignInOptionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetSignInOptionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Authentication>::get_sign_in_options(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSignInOptionsSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::get_sign_in_options(service, call),
+                        )
                 }
                 "/skep.v1.Authentication/GetSignInUrl" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSignInUrlSvc<T: Authentication>(pub Arc<T>);
-                    impl<
-                        T: Authentication,
-                    > tonic::server::UnaryService<super::GetSignInUrlRequest>
-                    for GetSignInUrlSvc<T> {
-                        type Response = super::GetSignInUrlResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetSignInUrlRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Authentication>::get_sign_in_url(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSignInUrlSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::get_sign_in_url(service, call),
+                        )
                 }
                 "/skep.v1.Authentication/SignIn" => {
-                    #[allow(non_camel_case_types)]
-                    struct SignInSvc<T: Authentication>(pub Arc<T>);
-                    impl<
-                        T: Authentication,
-                    > tonic::server::UnaryService<super::SignInRequest>
-                    for SignInSvc<T> {
-                        type Response = super::SignInResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SignInRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Authentication>::sign_in(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SignInSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::sign_in(service, call))
                 }
                 "/skep.v1.Authentication/RecordSignIn" => {
-                    #[allow(non_camel_case_types)]
-                    struct RecordSignInSvc<T: Authentication>(pub Arc<T>);
-                    impl<
-                        T: Authentication,
-                    > tonic::server::UnaryService<super::RecordSignInRequest>
-                    for RecordSignInSvc<T> {
-                        type Response = super::RecordSignInResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RecordSignInRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Authentication>::record_sign_in(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RecordSignInSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::record_sign_in(service, call))
                 }
                 "/skep.v1.Authentication/SignOut" => {
-                    #[allow(non_camel_case_types)]
-                    struct SignOutSvc<T: Authentication>(pub Arc<T>);
-                    impl<
-                        T: Authentication,
-                    > tonic::server::UnaryService<super::SignOutRequest>
-                    for SignOutSvc<T> {
-                        type Response = super::SignOutResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SignOutRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Authentication>::sign_out(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SignOutSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::sign_out(service, call))
                 }
                 "/skep.v1.Authentication/GetIdentity" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetIdentitySvc<T: Authentication>(pub Arc<T>);
-                    impl<
-                        T: Authentication,
-                    > tonic::server::UnaryService<super::GetIdentityRequest>
-                    for GetIdentitySvc<T> {
-                        type Response = super::GetIdentityResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetIdentityRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Authentication>::get_identity(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetIdentitySvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::get_identity(service, call))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for AuthenticationServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.Authentication";
-    impl<T> tonic::server::NamedService for AuthenticationServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
 /// The node that has the data of a slot. It is stored under the name of the service, and outlasts the service.
@@ -12642,768 +5485,191 @@ impl JobRunState {
         }
     }
 }
-/// Generated client implementations.
+crate::grpc::impl_wire!(ReleaseSlotsRequest);
+crate::grpc::impl_wire!(ReleaseSlotsResponse);
+crate::grpc::impl_wire!(PromoteCanariesRequest);
+crate::grpc::impl_wire!(CanariesResponse);
+crate::grpc::impl_wire!(AbortCanariesRequest);
+crate::grpc::impl_wire!(ListRevisionsRequest);
+crate::grpc::impl_wire!(ListRevisionsResponse);
+crate::grpc::impl_wire!(RestoreRevisionRequest);
+crate::grpc::impl_wire!(RestoreRevisionResponse);
+crate::grpc::impl_wire!(StartRunRequest);
+crate::grpc::impl_wire!(StartRunResponse);
+crate::grpc::impl_wire!(ListRunsRequest);
+crate::grpc::impl_wire!(ListRunsResponse);
+/// The client of `Workloads`.
 pub mod workloads_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    #[derive(Debug, Clone)]
+    #[derive(Clone, Debug)]
     pub struct WorkloadsClient<T> {
-        inner: tonic::client::Grpc<T>,
+        caller: crate::grpc::client::Caller<T>,
     }
-    impl WorkloadsClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
+    crate::grpc::client::impl_client!(WorkloadsClient);
     impl<T> WorkloadsClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
     {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> WorkloadsClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            WorkloadsClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
         /// Lets sticky slots start on another node.
         pub async fn release_slots(
             &mut self,
             request: impl tonic::IntoRequest<super::ReleaseSlotsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReleaseSlotsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ReleaseSlotsResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Workloads/ReleaseSlots", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Workloads/ReleaseSlots",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Workloads", "ReleaseSlots"));
-            self.inner.unary(req, path, codec).await
         }
         /// Takes canary updates to their next step, all or none.
         pub async fn promote_canaries(
             &mut self,
             request: impl tonic::IntoRequest<super::PromoteCanariesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CanariesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::CanariesResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Workloads/PromoteCanaries", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Workloads/PromoteCanaries",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Workloads", "PromoteCanaries"));
-            self.inner.unary(req, path, codec).await
         }
         /// Returns services to their stable specs, all or none.
         pub async fn abort_canaries(
             &mut self,
             request: impl tonic::IntoRequest<super::AbortCanariesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CanariesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::CanariesResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Workloads/AbortCanaries", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Workloads/AbortCanaries",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Workloads", "AbortCanaries"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn list_revisions(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRevisionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListRevisionsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ListRevisionsResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Workloads/ListRevisions", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Workloads/ListRevisions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Workloads", "ListRevisions"));
-            self.inner.unary(req, path, codec).await
         }
         /// Rolls a service back to a revision, without canaries.
         pub async fn restore_revision(
             &mut self,
             request: impl tonic::IntoRequest<super::RestoreRevisionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RestoreRevisionResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::RestoreRevisionResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Workloads/RestoreRevision", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Workloads/RestoreRevision",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Workloads", "RestoreRevision"));
-            self.inner.unary(req, path, codec).await
         }
         /// Starts a run of a scheduled job now.
         pub async fn start_run(
             &mut self,
             request: impl tonic::IntoRequest<super::StartRunRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::StartRunResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::StartRunResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Workloads/StartRun", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Workloads/StartRun",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Workloads", "StartRun"));
-            self.inner.unary(req, path, codec).await
         }
         pub async fn list_runs(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRunsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListRunsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
+        ) -> Result<tonic::Response<super::ListRunsResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Workloads/ListRuns", request.into_request())
                 .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::SmallBufferCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/skep.v1.Workloads/ListRuns",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("skep.v1.Workloads", "ListRuns"));
-            self.inner.unary(req, path, codec).await
         }
     }
 }
-/// Generated server implementations.
+/// The server of `Workloads`.
 pub mod workloads_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with WorkloadsServer.
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Workloads";
+    /// The methods that a [`WorkloadsServer`] calls.
     #[async_trait]
-    pub trait Workloads: std::marker::Send + std::marker::Sync + 'static {
+    pub trait Workloads: Send + Sync + 'static {
         /// Lets sticky slots start on another node.
         async fn release_slots(
             &self,
             request: tonic::Request<super::ReleaseSlotsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReleaseSlotsResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ReleaseSlotsResponse>, tonic::Status>;
         /// Takes canary updates to their next step, all or none.
         async fn promote_canaries(
             &self,
             request: tonic::Request<super::PromoteCanariesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CanariesResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::CanariesResponse>, tonic::Status>;
         /// Returns services to their stable specs, all or none.
         async fn abort_canaries(
             &self,
             request: tonic::Request<super::AbortCanariesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CanariesResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::CanariesResponse>, tonic::Status>;
         async fn list_revisions(
             &self,
             request: tonic::Request<super::ListRevisionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListRevisionsResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ListRevisionsResponse>, tonic::Status>;
         /// Rolls a service back to a revision, without canaries.
         async fn restore_revision(
             &self,
             request: tonic::Request<super::RestoreRevisionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RestoreRevisionResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::RestoreRevisionResponse>, tonic::Status>;
         /// Starts a run of a scheduled job now.
         async fn start_run(
             &self,
             request: tonic::Request<super::StartRunRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::StartRunResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::StartRunResponse>, tonic::Status>;
         async fn list_runs(
             &self,
             request: tonic::Request<super::ListRunsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListRunsResponse>,
-            tonic::Status,
-        >;
+        ) -> Result<tonic::Response<super::ListRunsResponse>, tonic::Status>;
     }
     #[derive(Debug)]
-    pub struct WorkloadsServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> WorkloadsServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for WorkloadsServer<T>
+    pub struct WorkloadsServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(WorkloadsServer);
+    impl<T, B> Service<http::Request<B>> for WorkloadsServer<T>
     where
         T: Workloads,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
     {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
                 "/skep.v1.Workloads/ReleaseSlots" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReleaseSlotsSvc<T: Workloads>(pub Arc<T>);
-                    impl<
-                        T: Workloads,
-                    > tonic::server::UnaryService<super::ReleaseSlotsRequest>
-                    for ReleaseSlotsSvc<T> {
-                        type Response = super::ReleaseSlotsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReleaseSlotsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Workloads>::release_slots(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReleaseSlotsSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::release_slots(service, call))
                 }
                 "/skep.v1.Workloads/PromoteCanaries" => {
-                    #[allow(non_camel_case_types)]
-                    struct PromoteCanariesSvc<T: Workloads>(pub Arc<T>);
-                    impl<
-                        T: Workloads,
-                    > tonic::server::UnaryService<super::PromoteCanariesRequest>
-                    for PromoteCanariesSvc<T> {
-                        type Response = super::CanariesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PromoteCanariesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Workloads>::promote_canaries(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PromoteCanariesSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::promote_canaries(service, call),
+                        )
                 }
                 "/skep.v1.Workloads/AbortCanaries" => {
-                    #[allow(non_camel_case_types)]
-                    struct AbortCanariesSvc<T: Workloads>(pub Arc<T>);
-                    impl<
-                        T: Workloads,
-                    > tonic::server::UnaryService<super::AbortCanariesRequest>
-                    for AbortCanariesSvc<T> {
-                        type Response = super::CanariesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AbortCanariesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Workloads>::abort_canaries(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AbortCanariesSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::abort_canaries(service, call))
                 }
                 "/skep.v1.Workloads/ListRevisions" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListRevisionsSvc<T: Workloads>(pub Arc<T>);
-                    impl<
-                        T: Workloads,
-                    > tonic::server::UnaryService<super::ListRevisionsRequest>
-                    for ListRevisionsSvc<T> {
-                        type Response = super::ListRevisionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListRevisionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Workloads>::list_revisions(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListRevisionsSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(request, |service, call| T::list_revisions(service, call))
                 }
                 "/skep.v1.Workloads/RestoreRevision" => {
-                    #[allow(non_camel_case_types)]
-                    struct RestoreRevisionSvc<T: Workloads>(pub Arc<T>);
-                    impl<
-                        T: Workloads,
-                    > tonic::server::UnaryService<super::RestoreRevisionRequest>
-                    for RestoreRevisionSvc<T> {
-                        type Response = super::RestoreRevisionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RestoreRevisionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Workloads>::restore_revision(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RestoreRevisionSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::restore_revision(service, call),
+                        )
                 }
                 "/skep.v1.Workloads/StartRun" => {
-                    #[allow(non_camel_case_types)]
-                    struct StartRunSvc<T: Workloads>(pub Arc<T>);
-                    impl<
-                        T: Workloads,
-                    > tonic::server::UnaryService<super::StartRunRequest>
-                    for StartRunSvc<T> {
-                        type Response = super::StartRunResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::StartRunRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Workloads>::start_run(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = StartRunSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::start_run(service, call))
                 }
                 "/skep.v1.Workloads/ListRuns" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListRunsSvc<T: Workloads>(pub Arc<T>);
-                    impl<
-                        T: Workloads,
-                    > tonic::server::UnaryService<super::ListRunsRequest>
-                    for ListRunsSvc<T> {
-                        type Response = super::ListRunsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListRunsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Workloads>::list_runs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListRunsSvc(inner);
-                        let codec = crate::codec::SmallBufferCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    self.0.unary(request, |service, call| T::list_runs(service, call))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => crate::grpc::server::unimplemented(),
             }
         }
-    }
-    impl<T> Clone for WorkloadsServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "skep.v1.Workloads";
-    impl<T> tonic::server::NamedService for WorkloadsServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }

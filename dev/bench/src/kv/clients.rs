@@ -7,13 +7,13 @@ use hyper::{Method, Request, StatusCode, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use prost::Message;
 use serde_json::json;
+use skep_proto::codec::SmallBufferCodec;
 use tokio::net::TcpStream;
 use tonic::{
     client::Grpc,
     codegen::http::uri::PathAndQuery,
     transport::{Channel, Endpoint},
 };
-use tonic_prost::ProstCodec;
 
 /// The protocol of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,7 +141,7 @@ async fn call<M: Message + 'static>(
     message: M,
 ) -> anyhow::Result<()> {
     grpc.ready().await.context("the connection is closed")?;
-    let codec = ProstCodec::<M, Answer>::default();
+    let codec = SmallBufferCodec::<M, Answer>::default();
     let request = tonic::Request::new(message);
     grpc.unary(request, PathAndQuery::from_static(path), codec).await?;
     Ok(())

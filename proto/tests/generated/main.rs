@@ -7,6 +7,8 @@
 //! The generated code is committed, because the tools that make it take longer to build than the rest of the crate.
 //! The roles that stand on each method become a table. A method without roles is an error: nothing is open by omission.
 
+mod services;
+
 use std::{env, error::Error, fmt::Write as _, fs, path::Path};
 
 use prost::Message as _;
@@ -130,11 +132,11 @@ fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
     fs::write(out.join("descriptor_set.bin"), &encoded)?;
     fs::write(out.join("methods.rs"), methods_table(&encoded)?)?;
 
-    tonic_prost_build::configure()
-        .bytes(".")
-        .btree_map(".")
+    prost_build::Config::new()
+        .service_generator(Box::<services::Generator>::default())
+        .bytes(["."])
+        .btree_map(["."])
         .skip_debug(SECRETS)
-        .codec_path("crate::codec::SmallBufferCodec")
         .extern_path(
             format!(".{SHARED_PACKAGE}.TaskSpec"),
             "crate::interned::Interned<crate::swarmkit::TaskSpec>",

@@ -1,0 +1,151 @@
+//! The table of gRPC services. The roles that may call a method stand in its `.proto` file.
+//!
+//! SwarmKit's services are offered as SwarmKit offers them: a worker may call any manager, and on
+//! the remote listener each manager answers the control API itself.
+
+use super::Exposure::{self, Absent, Here, Leader};
+
+/// How the two listeners handle a call.
+#[derive(Clone, Copy)]
+pub(super) struct Listeners {
+    pub remote: Exposure,
+    pub local: Exposure,
+}
+
+/// Each manager answers for itself, on both listeners.
+const ANY_MANAGER: Listeners = Listeners { remote: Here, local: Here };
+/// Nodes and clients may call any manager, and the leader answers.
+const LEADER: Listeners = Listeners { remote: Leader, local: Leader };
+/// Clients' calls are forwarded to the leader, which gets them on its remote listener.
+const LEADER_FOR_CLIENTS: Listeners = Listeners { remote: Here, local: Leader };
+/// Only for clients of this manager.
+const CLIENTS_ONLY: Listeners = Listeners { remote: Absent, local: Here };
+/// Only for other nodes.
+const NODES_ONLY: Listeners = Listeners { remote: Here, local: Absent };
+
+/// One service. Methods are named without their service, and `Get*` stands for all with a prefix.
+pub(super) struct Service {
+    pub name: &'static str,
+    pub listeners: Listeners,
+    /// The methods that the listeners handle differently from the rest.
+    pub exceptions: &'static [(&'static str, Listeners)],
+    /// The methods that can be repeated safely, because they only read, or report a fact. Only
+    /// these are retried if the first attempt may have been executed.
+    pub repeatable: &'static [&'static str],
+    /// The unary methods that the leader answers from memory. They write nothing that could be
+    /// refused after a change of leader, so they are never passed on to the next one.
+    pub in_memory: &'static [&'static str],
+}
+
+const fn service(name: &'static str, listeners: Listeners) -> Service {
+    Service { name, listeners, exceptions: &[], repeatable: &[], in_memory: &[] }
+}
+
+const REPORTS_OF_WORKERS: &[&str] = &["Heartbeat", "UpdateTaskStatus", "UpdateVolumeStatus"];
+
+pub(super) const SERVICES: &[Service] = &[
+    Service {
+        repeatable: &["GetRootCACertificate", "GetUnlockKey"],
+        ..service("docker.swarmkit.v1.CA", LEADER)
+    },
+    Service {
+        repeatable: &["Get*", "List*"],
+        ..service("docker.swarmkit.v1.Control", LEADER_FOR_CLIENTS)
+    },
+    Service {
+        repeatable: REPORTS_OF_WORKERS,
+        in_memory: REPORTS_OF_WORKERS,
+        ..service("docker.swarmkit.v1.Dispatcher", LEADER)
+    },
+    service("docker.swarmkit.v1.Health", ANY_MANAGER),
+    service("docker.swarmkit.v1.LogBroker", LEADER),
+    service("docker.swarmkit.v1.Logs", LEADER_FOR_CLIENTS),
+    Service {
+        repeatable: &["NodeCertificateStatus"],
+        ..service("docker.swarmkit.v1.NodeCA", LEADER)
+    },
+    service("docker.swarmkit.v1.Raft", NODES_ONLY),
+    Service {
+        repeatable: &["Join"],
+        ..service("docker.swarmkit.v1.RaftMembership", Listeners { remote: Leader, local: Absent })
+    },
+    service("docker.swarmkit.v1.ResourceAllocator", LEADER),
+    service("docker.swarmkit.v1.Watch", ANY_MANAGER),
+    service("skep.v1.Audit", ANY_MANAGER),
+    Service {
+        exceptions: &[("SignIn", LEADER_FOR_CLIENTS), ("SignOut", LEADER_FOR_CLIENTS)],
+        ..service("skep.v1.Authentication", CLIENTS_ONLY)
+    },
+    service("skep.v1.Backups", CLIENTS_ONLY),
+    service("skep.v1.Containers", CLIENTS_ONLY),
+    service("skep.v1.Daemon", CLIENTS_ONLY),
+    Service {
+        // Any manager validates a stack, also while a stock or older one leads.
+        exceptions: &[("PlanDeployment", ANY_MANAGER)],
+        repeatable: &["ClearDeployments", "WaitDeployment"],
+        ..service("skep.v1.Deployments", LEADER_FOR_CLIENTS)
+    },
+    Service {
+        exceptions: &[("Diagnose", CLIENTS_ONLY)],
+        ..service("skep.v1.Diagnosis", ANY_MANAGER)
+    },
+    service("skep.v1.FormerMembers", NODES_ONLY),
+    service("skep.v1.Lists", CLIENTS_ONLY),
+    Service {
+        repeatable: &["CancelRebalance", "ListMoves"],
+        ..service("skep.v1.Moves", LEADER_FOR_CLIENTS)
+    },
+    Service {
+        repeatable: &["Check", "Shortages", "Usage"],
+        ..service("skep.v1.Networks", LEADER_FOR_CLIENTS)
+    },
+    service("skep.v1.NodeLinks", NODES_ONLY),
+    Service { repeatable: &["Pair"], ..service("skep.v1.Pairing", LEADER) },
+    Service {
+        // Followers ask the leader for the part of the status that only it knows.
+        exceptions: &[("GetRaftStatus", ANY_MANAGER), ("TransferLeadership", LEADER_FOR_CLIENTS)],
+        ..service("skep.v1.RaftAdmin", CLIENTS_ONLY)
+    },
+    service("skep.v1.RaftStream", NODES_ONLY),
+    service("skep.v1.Restore", CLIENTS_ONLY),
+    Service {
+        repeatable: &["Explain", "Plan"],
+        ..service("skep.v1.Scheduling", LEADER_FOR_CLIENTS)
+    },
+    Service {
+        repeatable: &["Heartbeats"],
+        in_memory: &["Heartbeats"],
+        ..service("skep.v1.Sessions", LEADER)
+    },
+    service("skep.v1.Stats", CLIENTS_ONLY),
+    service("skep.v1.Summaries", CLIENTS_ONLY),
+    Service {
+        repeatable: &["GetPolicy", "ListProviders", "ListUsers"],
+        ..service("skep.v1.Users", LEADER_FOR_CLIENTS)
+    },
+    Service {
+        repeatable: &["ListRevisions", "ListRuns"],
+        ..service("skep.v1.Workloads", LEADER_FOR_CLIENTS)
+    },
+];
+
+/// The row and the method's own name for a path of the form `/SERVICE/METHOD`.
+pub(super) fn find(path: &str) -> Option<(&'static Service, &str)> {
+    let (service, method) = path.strip_prefix('/')?.split_once('/')?;
+    Some((SERVICES.iter().find(|row| row.name == service)?, method))
+}
+
+/// Whether a list of a row has this method.
+pub(super) fn lists(names: &[&str], method: &str) -> bool {
+    names.iter().any(|name| match name.strip_suffix('*') {
+        Some(prefix) => method.starts_with(prefix),
+        None => *name == method,
+    })
+}
+
+impl Service {
+    pub fn listeners_of(&self, method: &str) -> Listeners {
+        let exception = self.exceptions.iter().find(|(name, _)| *name == method);
+        exception.map_or(self.listeners, |(_, listeners)| *listeners)
+    }
+}

@@ -6,6 +6,7 @@ mod manager;
 mod newest;
 mod paired;
 mod pinned;
+mod schema;
 mod written;
 
 use axum::{body::Body, extract::Request};

@@ -26,7 +26,10 @@ pub struct Dashboard {
 impl Dashboard {
     /// Starts the program `skep` on a free port of loopback, for the daemon with this control socket.
     pub fn start(skep: &Path, socket: &Path) -> io::Result<Dashboard> {
-        Dashboard::spawn(Command::new(skep), socket, false)
+        // A shell starts background jobs with SIGINT ignored, and their children inherit that.
+        let mut command = Command::new("env");
+        command.arg("--default-signal=INT").arg(skep);
+        Dashboard::spawn(command, socket, false)
     }
 
     /// Like [`start`](Self::start), for a browser, which must come from [`command`](Self::command). Chromium aborts its

@@ -80,6 +80,12 @@ impl Described {
         self
     }
 
+    /// Removes the fields that `other` lacks.
+    pub fn within(mut self, other: &Described) -> Described {
+        self.0.retain(|path, _| other.0.contains_key(path));
+        self
+    }
+
     /// Removes empty fields, which some peers send and others leave out.
     pub fn without_empty(mut self) -> Described {
         let empty = ["None", "[]", "{}", "0", "false", "\"\"", "b\"\""];

@@ -1,4 +1,5 @@
-//! Released versions: a folder for each, with its programs, and state folders with recorded output.
+//! Released versions: the states that they stored, which are fixtures of this crate, and their
+//! programs, which are too large for that.
 
 use std::{
     fs::{self, File, Permissions},
@@ -11,54 +12,74 @@ use std::{
 
 use serde_json::Value;
 
-use crate::{packages, requirements::skipped, skepd_process::Skepd};
+use crate::{packages, requirements::report_skipped, skepd_process::Skepd};
 
-/// The folder with the released versions.
+/// Names a folder with `RELEASE/skepd-x86_64-linux.xz` and `RELEASE/skep-x86_64-linux.xz`.
 const VARIABLE: &str = "SKEP_TEST_RELEASED";
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/released");
 
-/// A released version.
-pub struct Release {
+/// What a released version stored, and what it printed about that.
+pub struct ReleasedState {
     folder: PathBuf,
-    /// Its unpacked programs.
+}
+
+/// The programs of a released version.
+pub struct Release {
+    /// What it stored.
+    pub state: ReleasedState,
     programs: PathBuf,
 }
 
-/// All released versions; empty if the tests are skipped.
+/// The states of all released versions, also of those that only `SKEP_TEST_RELEASED` has.
+pub fn states() -> Vec<ReleasedState> {
+    let mut states = states_in(Path::new(FIXTURES));
+    if let Some(folder) = std::env::var_os(VARIABLE) {
+        let mut others = states_in(Path::new(&folder));
+        others.retain(|other| states.iter().all(|known| known.name() != other.name()));
+        states.extend(others);
+    }
+    states
+}
+
+/// The programs of all released versions. Without them, says that the test is skipped.
 pub fn releases() -> Vec<Release> {
     let Some(folder) = std::env::var_os(VARIABLE) else {
-        skipped(Some(format!("skipped: {VARIABLE} does not name the folder of released versions")));
+        report_skipped(&format!("skipped: released programs need {VARIABLE}"));
         return Vec::new();
     };
-    let folder = PathBuf::from(folder);
-    let entries = fs::read_dir(&folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display()));
+    states().into_iter().map(|state| Release::unpack(Path::new(&folder), state)).collect()
+}
+
+fn states_in(folder: &Path) -> Vec<ReleasedState> {
+    let entries = fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display()));
     let folders = entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_dir());
-    let releases: Vec<Release> = folders.map(Release::unpack).collect();
-    assert!(!releases.is_empty(), "{} holds no released version", folder.display());
-    releases
+    let mut states: Vec<_> = folders.map(|folder| ReleasedState { folder }).collect();
+    assert!(!states.is_empty(), "{} holds no released version", folder.display());
+    states.sort_by(|a, b| a.name().cmp(b.name()));
+    states
 }
 
 impl Release {
     /// Unpacks the programs once for all runs, beside the running test.
-    fn unpack(folder: PathBuf) -> Release {
+    fn unpack(folder: &Path, state: ReleasedState) -> Release {
         static UNPACKING: Mutex<()> = Mutex::new(());
         let _one_at_a_time = UNPACKING.lock();
         let all = std::env::current_exe().unwrap().with_file_name("released");
-        let version = folder.file_name().unwrap().to_string_lossy();
-        let programs = packages::installed(&all, &version, |programs| {
+        let programs = packages::installed(&all, state.name(), |programs| {
             for name in ["skepd", "skep"] {
-                let packed = folder.join(format!("{name}-x86_64-linux.xz"));
+                let packed = folder.join(state.name()).join(format!("{name}-x86_64-linux.xz"));
                 let unpacked = File::create(programs.join(name)).unwrap();
                 run(Command::new("xz").arg("-dc").arg(&packed).stdout(unpacked));
                 fs::set_permissions(programs.join(name), Permissions::from_mode(0o755)).unwrap();
             }
             Ok(())
         });
-        Release { programs: programs.expect("unpacking panics if it fails"), folder }
+        Release { programs: programs.expect("unpacking panics if it fails"), state }
     }
 
-    /// The name of its folder.
+    /// The commit of the release.
     pub fn name(&self) -> &str {
-        self.folder.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+        self.state.name()
     }
 
     /// Its `skepd`.
@@ -73,25 +94,24 @@ impl Release {
 
     /// The output of its `skep` for a daemon of any version.
     pub fn skep(&self, daemon: &Skepd, arguments: &[&str]) -> String {
-        self.skep_with_input(daemon, arguments, "")
+        run_skep(&self.skep_program(), daemon, arguments, "")
+    }
+}
+
+impl ReleasedState {
+    /// The commit of the release.
+    pub fn name(&self) -> &str {
+        self.folder.file_name().and_then(|name| name.to_str()).unwrap_or_default()
     }
 
-    /// Like [`skep`](Self::skep), with standard input.
-    pub fn skep_with_input(&self, daemon: &Skepd, arguments: &[&str], input: &str) -> String {
-        let mut command = Command::new(self.skep_program());
-        command.args(arguments).env("SKEP_SOCKET", daemon.control());
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        // A command that reads no input may have exited already.
-        let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
-        let output = child.wait_with_output().unwrap();
-        let errors = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "skep {}: {errors}", arguments.join(" "));
-        String::from_utf8(output.stdout).unwrap()
+    /// Whether the release has `skep stack`.
+    pub fn has_stacks(&self) -> bool {
+        self.file("open", "shop.yaml").exists()
+    }
+
+    /// Whether the release has users, and enforces their rights.
+    pub fn has_users(&self) -> bool {
+        self.file("open", "users.json").exists()
     }
 
     /// Replaces `state` by one of its state folders.
@@ -112,6 +132,24 @@ impl Release {
         let path = self.file(kind, name);
         fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
     }
+}
+
+/// The output of a `skep` of any version, which must succeed.
+pub fn run_skep(program: &Path, daemon: &Skepd, arguments: &[&str], input: &str) -> String {
+    let mut command = Command::new(program);
+    command.args(arguments).env("SKEP_SOCKET", daemon.control());
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    // A command that reads no input may have exited already.
+    let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
+    let output = child.wait_with_output().unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "skep {}: {errors}", arguments.join(" "));
+    String::from_utf8(output.stdout).unwrap()
 }
 
 /// Parses consecutive JSON values, as `ls --format json` prints them.

@@ -25,8 +25,13 @@ pub fn missing_programs(what: &str, programs: &[&str]) -> Option<String> {
 pub fn skipped(missing: Option<String>) -> bool {
     let Some(skipped) = missing else { return false };
     assert!(std::env::var_os("SKEP_TEST_REQUIRE_ALL").is_none(), "{skipped}");
+    report_skipped(&skipped);
+    true
+}
+
+/// Prints why the running test is skipped, in whole or in part.
+pub fn report_skipped(reason: &str) {
     // `eprintln!` would be captured, and the output of a test that passes is not shown.
     let test = std::thread::current().name().unwrap_or_default().to_owned();
-    let _ = io::stderr().write_all(format!("{skipped} ({test})\n").as_bytes());
-    true
+    let _ = io::stderr().write_all(format!("{reason} ({test})\n").as_bytes());
 }

@@ -1,6 +1,9 @@
 //! Stacks and settings of released versions, and their programs beside this version's.
 
-use std::io::{BufRead as _, BufReader};
+use std::{
+    io::{BufRead as _, BufReader},
+    path::Path,
+};
 
 use skep_proto::{
     skep::{ClusterSettings, Deployment},
@@ -8,7 +11,7 @@ use skep_proto::{
 };
 use skep_resources::{Typed as _, settings};
 use skep_testkit::{
-    released::{Release, releases},
+    released::{Release, ReleasedState, releases, states},
     skepd_process::{SETTLE_LIMIT, Skepd, SkepdCluster, SkepdOptions},
 };
 use tokio::task::block_in_place;
@@ -17,14 +20,15 @@ use super::{
     failures::deploy_pairs,
     managers::{Operator, skepd, succeeded, workers},
 };
+use crate::daemon::skepd::SKEP;
 
 /// The releases that have `skep stack`.
 fn with_stacks() -> impl Iterator<Item = Release> {
-    releases().into_iter().filter(|release| release.file("open", "shop.yaml").exists())
+    releases().into_iter().filter(|release| release.state.has_stacks())
 }
 
 /// Checks the settings and the stack that were recorded with a release.
-async fn check_recorded(release: &Release, manager: &Skepd) {
+async fn check_recorded(release: &ReleasedState, old_skep: &Path, manager: &Skepd) {
     let migrated = async |manager: &Skepd| {
         let listed = manager.control_client().list_resources(ListResourcesRequest::default()).await;
         let resources = listed.map_err(|status| status.to_string())?.into_inner().resources;
@@ -41,7 +45,7 @@ async fn check_recorded(release: &Release, manager: &Skepd) {
     assert_eq!(settings::lost_node_limits(&stored).at_once(1000), 17);
     assert_eq!(settings::demote_after(&stored).unwrap().as_secs(), 24 * 3600);
 
-    let (new, old) = (Operator::new(manager), Operator::with(&release.skep_program(), manager));
+    let (new, old) = (Operator::new(manager), Operator::with(old_skep, manager));
     assert!(old.run("swarm inspect").contains(r#""skep.lost-nodes.at-once": "17""#));
     assert_eq!(new.history("shop"), "2:complete 1:complete ");
     let rolled_back = new.run("stack rollback --detach shop");
@@ -55,27 +59,39 @@ async fn check_recorded(release: &Release, manager: &Skepd) {
     assert!(old.history("shop").starts_with("3:"));
 }
 
+/// Opens the state of a release and restores its backups. `old_skep` reads the results too.
+async fn open_and_restore(release: &ReleasedState, old_skep: &Path) {
+    let start = async || Skepd::start(SkepdOptions::new(skepd(), "manager-1")).await.unwrap();
+    let mut manager = start().await;
+    manager.kill();
+    release.unpack_state("open", &manager.state_dir());
+    manager.restart().await.unwrap();
+    manager.wait_until_active().await.unwrap();
+    check_recorded(release, old_skep, &manager).await;
+
+    for backup in ["plain.backup", "sealed.backup"] {
+        let manager = start().await;
+        let operator = Operator::new(&manager);
+        let mut restore = operator.command("backup restore");
+        if backup == "sealed.backup" {
+            restore.arg("--passphrase-file").arg(release.file("open", "passphrase.txt"));
+        }
+        succeeded(block_in_place(|| restore.arg(release.file("open", backup)).output()));
+        check_recorded(release, old_skep, &manager).await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_released_state_and_its_backups_open_with_their_settings_and_roll_back() {
-    for release in with_stacks() {
-        let start = async || Skepd::start(SkepdOptions::new(skepd(), "manager-1")).await.unwrap();
-        let mut manager = start().await;
-        manager.kill();
-        release.unpack_state("open", &manager.state_dir());
-        manager.restart().await.unwrap();
-        manager.wait_until_active().await.unwrap();
-        check_recorded(&release, &manager).await;
+    for release in states().into_iter().filter(ReleasedState::has_stacks) {
+        open_and_restore(&release, Path::new(SKEP)).await;
+    }
+}
 
-        for backup in ["plain.backup", "sealed.backup"] {
-            let manager = start().await;
-            let operator = Operator::new(&manager);
-            let mut restore = operator.command("backup restore");
-            if backup == "sealed.backup" {
-                restore.arg("--passphrase-file").arg(release.file("open", "passphrase.txt"));
-            }
-            succeeded(block_in_place(|| restore.arg(release.file("open", backup)).output()));
-            check_recorded(&release, &manager).await;
-        }
+#[tokio::test(flavor = "multi_thread")]
+async fn a_released_command_line_reads_the_migrated_settings_and_history() {
+    for release in with_stacks() {
+        open_and_restore(&release.state, &release.skep_program()).await;
     }
 }
 

@@ -239,8 +239,28 @@ async fn a_context_outlives_its_manager_and_the_audit_log_is_merged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn users_write_while_a_released_manager_with_users_is_a_member_or_leads() {
+    for release in releases().into_iter().filter(|release| release.state.has_users()) {
+        let world = World::start(2).await;
+        let (token, first) = (world.user_with(Role::Deployer).await, &world.cluster.managers[0]);
+        let older = Skepd::start(SkepdOptions::new(release.skepd(), "older")).await.unwrap();
+        older.join(first, &first.keys().await.unwrap().manager_join_token).await.unwrap();
+        first.wait_until_ready(3, 3).await.unwrap();
+        let addr = first.addr().to_string();
+        let user = [("SKEP_HOST", addr.as_str()), ("SKEP_TOKEN", token.expose())];
+        for leader in ["manager-2", "older"] {
+            let socket = first.control();
+            skep(&[], &format!("--socket {} raft transfer {leader}", socket.display())).unwrap();
+            let id = skep(&user, CREATE).unwrap();
+            skep(&user, &format!("service rm {}", id.trim())).unwrap();
+            assert!(skep(&user, "user create late").is_err());
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn users_cannot_write_while_an_older_manager_is_a_member() {
-    for release in releases() {
+    for release in releases().into_iter().filter(|release| !release.state.has_users()) {
         let world = World::start(2).await;
         let (token, first) = (world.user_with(Role::Deployer).await, &world.cluster.managers[0]);
         world.objects("other").await;

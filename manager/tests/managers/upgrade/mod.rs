@@ -1,6 +1,6 @@
 //! Compatibility with released versions: their state folders, command line and managers.
 //!
-//! Skipped unless `SKEP_TEST_RELEASED` is the folder with released versions.
+//! The tests that run their programs are skipped without `SKEP_TEST_RELEASED`.
 
 mod joins;
 mod rolling;

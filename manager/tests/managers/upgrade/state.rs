@@ -1,13 +1,15 @@
 //! State folders of released versions can be opened completely.
 
+use std::path::{Path, PathBuf};
+
 use skep_proto::skep::DaemonState;
 use skep_testkit::{
     described::{Described, differences},
     skepd_process::{SETTLE_LIMIT, Skepd},
 };
 
-use super::released::{Release, json_values, releases};
-use crate::managers::support::{create_surely, start};
+use super::released::{ReleasedState, json_values, releases, run_skep, states};
+use crate::managers::support::{create_surely, skepd, start};
 
 /// The recorded commands, and the fields that may differ: relative times, node states, which a new leader has to learn, and
 /// the size of the manager's machine.
@@ -38,7 +40,7 @@ const RECORDED: &[(&str, &[&str], &[&str])] = &[
 ];
 
 /// Starts this version with the state folder of a released one.
-async fn open(release: &Release, kind: &str) -> Skepd {
+async fn open(release: &ReleasedState, kind: &str) -> Skepd {
     let mut manager = start("manager-1").await;
     manager.kill();
     release.unpack_state(kind, &manager.state_dir());
@@ -46,17 +48,36 @@ async fn open(release: &Release, kind: &str) -> Skepd {
     manager
 }
 
-/// The old `skep` must print the same as when the folder was recorded.
-fn compare(release: &Release, kind: &str, manager: &Skepd) {
+/// Which `skep` reads a state.
+enum Client {
+    /// That of this version. It may print more fields than were recorded.
+    Current,
+    /// That of the release. It must print exactly what was recorded.
+    Released(PathBuf),
+}
+
+impl Client {
+    fn run(&self, manager: &Skepd, arguments: &[&str], input: &str) -> String {
+        let current = skepd().with_file_name("skep");
+        let program: &Path = match self {
+            Client::Current => &current,
+            Client::Released(program) => program,
+        };
+        run_skep(program, manager, arguments, input)
+    }
+}
+
+fn compare(release: &ReleasedState, kind: &str, client: &Client, manager: &Skepd) {
+    let skep = |arguments: &[&str]| client.run(manager, arguments, "");
     let mut found = Vec::new();
     for (file, command, changing) in RECORDED {
         let text = match command {
             [object, "inspect"] => {
-                let ids = release.skep(manager, &[object, "ls", "--quiet"]);
+                let ids = skep(&[object, "ls", "--quiet"]);
                 let ids: Vec<&str> = ids.split_whitespace().collect();
-                release.skep(manager, &[*command, &ids].concat())
+                skep(&[*command, &ids].concat())
             }
-            _ => release.skep(manager, &[*command, &["--format", "json"]].concat()),
+            _ => skep(&[*command, &["--format", "json"]].concat()),
         };
         let described = |text: &str| {
             let mut described = Described::default();
@@ -64,34 +85,87 @@ fn compare(release: &Release, kind: &str, manager: &Skepd) {
             described.without(changing)
         };
         let recorded = described(&release.recorded(kind, file));
-        found.extend(differences(&recorded, &described(&text), &[]));
+        let printed = match client {
+            Client::Current => described(&text).within(&recorded),
+            Client::Released(_) => described(&text),
+        };
+        found.extend(differences(&recorded, &printed, &[]));
     }
-    assert!(found.is_empty(), "{} differences:\n{}", found.len(), found.join("\n"));
+    assert!(
+        found.is_empty(),
+        "{}: {} differences:\n{}",
+        release.name(),
+        found.len(),
+        found.join("\n")
+    );
+}
+
+async fn check_open(release: &ReleasedState, client: &Client) {
+    let manager = open(release, "open").await;
+    manager.wait_until_active().await.unwrap();
+    compare(release, "open", client, &manager);
+    create_surely(&manager, "written-by-the-new-version").await;
+}
+
+async fn check_locked(release: &ReleasedState, client: &Client) {
+    let manager = open(release, "locked").await;
+    let locked = async |manager: &Skepd| match manager.status().await {
+        Ok(status) if status.state() == DaemonState::Locked => Ok(()),
+        other => Err(format!("{other:?}")),
+    };
+    manager.wait_for("the manager to be locked", SETTLE_LIMIT, locked).await.unwrap();
+    client.run(&manager, &["swarm", "unlock"], &release.recorded("locked", "unlock-key.txt"));
+    manager.wait_until_active().await.unwrap();
+    compare(release, "locked", client, &manager);
+    create_surely(&manager, "written-by-the-new-version").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_state_folder_of_a_released_version_can_be_opened() {
-    for release in releases() {
-        let manager = open(&release, "open").await;
-        manager.wait_until_active().await.unwrap();
-        compare(&release, "open", &manager);
-        create_surely(&manager, "written-by-the-new-version").await;
+    for release in states() {
+        check_open(&release, &Client::Current).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_locked_state_folder_of_a_released_version_can_be_unlocked() {
+    for release in states() {
+        check_locked(&release, &Client::Current).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_released_command_line_unlocks_and_reads_its_state_as_before() {
     for release in releases() {
-        let manager = open(&release, "locked").await;
-        let locked = async |manager: &Skepd| match manager.status().await {
-            Ok(status) if status.state() == DaemonState::Locked => Ok(()),
-            other => Err(format!("{other:?}")),
-        };
-        manager.wait_for("the manager to be locked", SETTLE_LIMIT, locked).await.unwrap();
-        let key = release.recorded("locked", "unlock-key.txt");
-        release.skep_with_input(&manager, &["swarm", "unlock"], &key);
+        let client = Client::Released(release.skep_program());
+        check_open(&release.state, &client).await;
+        check_locked(&release.state, &client).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_users_revisions_and_runs_are_kept() {
+    for release in states().into_iter().filter(ReleasedState::has_users) {
+        let manager = open(&release, "open").await;
         manager.wait_until_active().await.unwrap();
-        compare(&release, "locked", &manager);
-        create_surely(&manager, "written-by-the-new-version").await;
+        for (file, command) in [
+            ("users.json", "user ls"),
+            ("service-history.json", "service history held"),
+            ("runs.json", "service runs nightly"),
+        ] {
+            let words: Vec<&str> = command.split(' ').chain(["--format", "json"]).collect();
+            let printed = json_values(&Client::Current.run(&manager, &words, ""));
+            let described = |row: &serde_json::Value| {
+                let mut described = Described::default();
+                described.add_json(file, row);
+                described.without(&["CreatedAt", "Started"])
+            };
+            // The schedule may have added runs since.
+            for recorded in json_values(&release.recorded("open", file)).iter().map(described) {
+                let is_kept =
+                    printed.iter().any(|row| described(row).within(&recorded) == recorded);
+                assert!(is_kept, "{command}: {recorded:?} is not in {printed:?}");
+            }
+        }
     }
 }

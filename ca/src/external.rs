@@ -129,6 +129,23 @@ struct Message {
     message: String,
 }
 
+/// Why a certificate that an external CA returned cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum Unusable {
+    #[error("it is for another key")]
+    OtherKey,
+    #[error("it is for {0:?}")]
+    OtherIdentity(Identity),
+    #[error("it is not for the new root")]
+    OtherRoot,
+    #[error("it is no CA certificate")]
+    NotCa,
+    #[error("it is not signed by the current root")]
+    OtherSigner,
+    #[error(transparent)]
+    Invalid(Box<dyn std::error::Error + Send + Sync>),
+}
+
 impl ExternalCas {
     /// The external CAs at `urls`. Their certificates must be signed by `root`; this manager authenticates with its
     /// current node certificate.
@@ -162,14 +179,16 @@ impl ExternalCas {
         };
         let check = |chain: &[Certificate]| {
             if chain[0].public_key != public_key {
-                return Err("it is for another key".to_owned());
+                return Err(Unusable::OtherKey);
             }
             match Identity::from_certificate(&chain[0].der) {
                 Ok(found) if found == identity => {}
-                Ok(found) => return Err(format!("it is for {found:?}")),
-                Err(error) => return Err(error.to_string()),
+                Ok(found) => return Err(Unusable::OtherIdentity(found)),
+                Err(error) => return Err(Unusable::Invalid(error.into())),
             }
-            self.root.verify(chain, self.clock.now()).map_err(|error| error.to_string())
+            self.root
+                .verify(chain, self.clock.now())
+                .map_err(|error| Unusable::Invalid(error.into()))
         };
         self.first_that_signs(&request, check).await
     }
@@ -192,13 +211,13 @@ impl ExternalCas {
         let check = |chain: &[Certificate]| {
             let certified = &chain[0];
             if certified.public_key != root.public_key || certified.subject != root.subject {
-                return Err("it is not for the new root".to_owned());
+                return Err(Unusable::OtherRoot);
             }
             if !certified.is_ca {
-                return Err("it is no CA certificate".to_owned());
+                return Err(Unusable::NotCa);
             }
             if !self.root.certificates().iter().any(|c| certified.verify_signed_by(c).is_ok()) {
-                return Err("it is not signed by the current root".to_owned());
+                return Err(Unusable::OtherSigner);
             }
             Ok(())
         };
@@ -221,18 +240,21 @@ impl ExternalCas {
     async fn first_that_signs(
         &self,
         request: &SignRequest<'_>,
-        check: impl Fn(&[Certificate]) -> Result<(), String>,
+        check: impl Fn(&[Certificate]) -> Result<(), Unusable>,
     ) -> Result<Bytes, ExternalError> {
         let body = Bytes::from(serde_json::to_vec(request).expect("strings serialize"));
         let mut last = ExternalError::NoUrls;
         for url in &self.urls {
             let signed = self.post(url, body.clone()).await.and_then(|pem| {
-                let chain =
-                    Certificate::from_pem(&pem).map_err(|e: CertificateError| e.to_string());
+                let chain = Certificate::from_pem(&pem)
+                    .map_err(|e: CertificateError| Unusable::Invalid(e.into()));
                 let checked = chain.and_then(|chain| check(&chain));
                 match checked {
                     Ok(()) => Ok(pem),
-                    Err(reason) => Err(ExternalError::Unusable { url: url.clone(), reason }),
+                    Err(reason) => Err(ExternalError::Unusable {
+                        url: url.clone(),
+                        reason: reason.to_string(),
+                    }),
                 }
             });
             match signed {

@@ -10,6 +10,7 @@ use raft::{
     eraftpb::{ConfState, Entry, HardState, Snapshot},
 };
 
+use crate::errors::StartError;
 use crate::{RaftId, SnapshotMeta, wire};
 
 /// Approximate size of an entry besides its data.
@@ -36,7 +37,7 @@ impl MemLog {
         snapshot: Option<SnapshotMeta>,
         learners: impl IntoIterator<Item = RaftId>,
         entries: impl IntoIterator<Item = Entry>,
-    ) -> std::result::Result<Self, String> {
+    ) -> std::result::Result<Self, StartError> {
         let base = snapshot.as_ref().map_or((0, 0), |meta| (meta.index, meta.term));
         let voters = snapshot.as_ref().map_or(&[][..], |meta| &meta.voters);
         // The voters may be newer than the membership: one of them may have been a learner.
@@ -53,10 +54,10 @@ impl MemLog {
         let mut entries = entries.into_iter().peekable();
         if let Some(first) = entries.peek() {
             if first.index > base.0 + 1 {
-                return Err(format!(
+                return Err(StartError::Inconsistent(format!(
                     "the log begins at {}, but what comes before it is only known up to {}",
                     first.index, base.0
-                ));
+                )));
             }
             if first.index <= base.0 {
                 log.before = (first.index, first.term);
@@ -65,10 +66,17 @@ impl MemLog {
         }
         for entry in entries {
             if entry.index != log.last().0 + 1 {
-                return Err(format!("entry {} follows entry {}", entry.index, log.last().0));
+                return Err(StartError::Inconsistent(format!(
+                    "entry {} follows entry {}",
+                    entry.index,
+                    log.last().0
+                )));
             }
             if entry.term < log.last().1 {
-                return Err(format!("the term goes back at entry {}", entry.index));
+                return Err(StartError::Inconsistent(format!(
+                    "the term goes back at entry {}",
+                    entry.index
+                )));
             }
             log.push(entry);
         }
@@ -79,14 +87,17 @@ impl MemLog {
             log.before = base;
         }
         if log.term_at(base.0) != Some(base.1) && base.0 > 0 {
-            return Err(format!("entry {} is of another term than the snapshot of it", base.0));
+            return Err(StartError::Inconsistent(format!(
+                "entry {} is of another term than the snapshot of it",
+                base.0
+            )));
         }
         if log.hard_state.commit > log.last().0 {
-            return Err(format!(
+            return Err(StartError::Inconsistent(format!(
                 "entries up to {} are committed, but the log ends at {}",
                 log.hard_state.commit,
                 log.last().0
-            ));
+            )));
         }
         log.hard_state.commit = log.hard_state.commit.max(base.0);
         Ok(log)

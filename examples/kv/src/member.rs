@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use prost::Message as _;
 use skep_raft::Refusal;
-use skep_raft_peers::{CallError, Group, GroupError, Owner};
+use skep_raft_peers::{CallError, Group, GroupError, NotAdmitted, Owner};
 use tokio::time::Instant;
 
 use crate::{
@@ -163,11 +163,13 @@ pub enum ExpelError {
 
 #[async_trait]
 impl Owner for Member {
-    async fn admits(&self, name: &str, addr: &str) -> Result<(), String> {
+    async fn admits(&self, name: &str, addr: &str) -> Result<(), NotAdmitted> {
         match self.store.state().admitted.get(name) {
             Some(at) if at == addr => Ok(()),
-            Some(at) => Err(format!("{name} is expected at {at}, not at {addr}")),
-            None => Err(format!("{name} is not expected: POST its id and address to /members")),
+            Some(at) => Err(NotAdmitted(format!("{name} is expected at {at}, not at {addr}"))),
+            None => Err(NotAdmitted(format!(
+                "{name} is not expected: POST its id and address to /members"
+            ))),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
+use anyhow::anyhow;
 use clap::{Args, Parser, Subcommand};
 
 /// A replicated key/value store over HTTP
@@ -73,26 +74,26 @@ pub type Peers = BTreeMap<String, String>;
 /// More than any machine has processors.
 const THREADS_MAX: usize = 1024;
 
-fn parse_threads(text: &str) -> Result<usize, String> {
+fn parse_threads(text: &str) -> anyhow::Result<usize> {
     let threads = text.parse().ok().filter(|threads| (1..=THREADS_MAX).contains(threads));
-    threads.ok_or_else(|| format!("expected a number from 1 to {THREADS_MAX}"))
+    threads.ok_or_else(|| anyhow!("expected a number from 1 to {THREADS_MAX}"))
 }
 
-fn parse_peers(text: &str) -> Result<Peers, String> {
+fn parse_peers(text: &str) -> anyhow::Result<Peers> {
     let mut peers = Peers::new();
     for one in text.split(',') {
         let (id, addr) = one
             .split_once('=')
-            .ok_or_else(|| format!("{one:?} is not of the form ID=HOST:PORT"))?;
+            .ok_or_else(|| anyhow!("{one:?} is not of the form ID=HOST:PORT"))?;
         let port = addr.rsplit_once(':').filter(|(host, _)| !host.is_empty());
         if id.is_empty() || port.and_then(|(_, port)| port.parse::<u16>().ok()).is_none() {
-            return Err(format!("{one:?} is not of the form ID=HOST:PORT"));
+            return Err(anyhow!("{one:?} is not of the form ID=HOST:PORT"));
         }
         if peers.values().any(|known| known == addr) {
-            return Err(format!("{addr} is listed twice"));
+            return Err(anyhow!("{addr} is listed twice"));
         }
         if peers.insert(id.to_owned(), addr.to_owned()).is_some() {
-            return Err(format!("{id} is listed twice"));
+            return Err(anyhow!("{id} is listed twice"));
         }
     }
     Ok(peers)
@@ -123,7 +124,7 @@ mod tests {
             ("1=a:1,2=a:1", "a:1 is listed twice"),
         ] {
             let error = parse_peers(text).expect_err(text);
-            assert!(error.contains(wrong), "{text}: {error}");
+            assert!(error.to_string().contains(wrong), "{text}: {error}");
         }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use clap::{Args, Parser, Subcommand};
 
 use skep_orderer::core::limits::Limits;
@@ -200,20 +201,20 @@ pub struct BenchOptions {
 /// Addresses by id.
 pub type Peers = BTreeMap<String, String>;
 
-fn parse_peers(text: &str) -> Result<Peers, String> {
+fn parse_peers(text: &str) -> anyhow::Result<Peers> {
     let mut peers = Peers::new();
     for one in text.split(',') {
-        let wrong = || format!("{one:?} is not of the form ID=HOST:PORT");
+        let wrong = || anyhow!("{one:?} is not of the form ID=HOST:PORT");
         let (id, addr) = one.split_once('=').ok_or_else(wrong)?;
         let (host, port) = addr.rsplit_once(':').ok_or_else(wrong)?;
         if id.is_empty() || host.is_empty() || port.parse::<u16>().is_err() {
             return Err(wrong());
         }
         if peers.values().any(|known| known == addr) {
-            return Err(format!("{addr} is listed twice"));
+            return Err(anyhow!("{addr} is listed twice"));
         }
         if peers.insert(id.to_owned(), addr.to_owned()).is_some() {
-            return Err(format!("{id} is listed twice"));
+            return Err(anyhow!("{id} is listed twice"));
         }
     }
     Ok(peers)
@@ -243,7 +244,7 @@ mod tests {
             ("1=a:1,2=a:1", "a:1 is listed twice"),
         ] {
             let error = parse_peers(text).expect_err(text);
-            assert!(error.contains(wrong), "{text}: {error}");
+            assert!(error.to_string().contains(wrong), "{text}: {error}");
         }
     }
 }

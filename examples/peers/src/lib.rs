@@ -70,5 +70,5 @@ pub use skep_raft::Transport;
 pub use enter::{Bootstrap, EnterError, Setup};
 pub use folder::{Folder, FolderError};
 pub use group::{Group, GroupError};
-pub use owner::{CallError, Owner};
+pub use owner::{CallError, NotAdmitted, Owner};
 pub use security::{Security, SecurityError, make_certificates};

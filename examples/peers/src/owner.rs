@@ -14,12 +14,17 @@ pub enum CallError {
     Unknown(String),
 }
 
+/// Why a node may not become a member. The node shows the text to its operator.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct NotAdmitted(pub String);
+
 /// The replicated program.
 #[async_trait]
 pub trait Owner: Send + Sync + 'static {
-    /// Whether a node may become a member with this name and address. Called on the leader. `Err` gives the reason; the
+    /// Whether a node may become a member with this name and address. Called on the leader. A refused
     /// node keeps asking.
-    async fn admits(&self, name: &str, addr: &str) -> Result<(), String> {
+    async fn admits(&self, name: &str, addr: &str) -> Result<(), NotAdmitted> {
         let _ = (name, addr);
         Ok(())
     }

@@ -179,7 +179,7 @@ impl Service {
         // A member may change its address without permission.
         if members.by_node(&wanted).is_none() {
             let admitted = self.owner.admits(&name, &addr).await;
-            admitted.map_err(Status::failed_precondition)?;
+            admitted.map_err(|refusal| Status::failed_precondition(refusal.0))?;
         }
         let found = ask::who(&self.shared.security, &addr).await.map_err(|status| {
             let text = format!("{addr} does not answer from here: {}", status.message());

@@ -168,7 +168,6 @@ fn finish(recovered: Recovered, membership: Membership) -> Result<Restored, Star
     let meta = recovered.snapshot.map(|snapshot| snapshot.meta);
     let hard_state = wire::hard_state_to_raft(&recovered.hard_state);
     let entries = recovered.entries.into_iter().map(wire::entry_to_raft);
-    let log = MemLog::new(hard_state, meta, membership.learners(), entries);
-    let log = log.map_err(StartError::Inconsistent)?;
+    let log = MemLog::new(hard_state, meta, membership.learners(), entries)?;
     Ok(Restored { identity: recovered.identity, log, membership, snapshot_bytes })
 }

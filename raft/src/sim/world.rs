@@ -198,9 +198,9 @@ impl<P: Program> World<P> {
             while self.queue.now_ms < look_ms {
                 self.step()?;
             }
-            match self.healed() {
-                Ok(()) => return Ok(()),
-                Err(reason) => why = reason,
+            match self.missing_for_health() {
+                None => return Ok(()),
+                Some(reason) => why = reason,
             }
         }
         let limit = self.scenario.heal_ms_max;
@@ -208,11 +208,11 @@ impl<P: Program> World<P> {
         Err(Violation::new("healing", detail))
     }
 
-    /// Whether the group has healed: one active leader, all members running and up to date, nobody else running, and
-    /// clients served.
-    fn healed(&self) -> Result<(), String> {
+    /// What the group lacks to be healed: one active leader, all members running and up to date, nobody else running,
+    /// and clients served.
+    fn missing_for_health(&self) -> Option<String> {
         if let Some(order) = self.operator.orders.first() {
-            return Err(format!("the operator is at {order:?}"));
+            return Some(format!("the operator is at {order:?}"));
         }
         let running: BTreeMap<usize, &Running<P::Machine>> = self
             .places
@@ -221,28 +221,28 @@ impl<P: Program> World<P> {
             .filter_map(|(number, place)| Some((number, place.running()?)))
             .collect();
         let leader = running.values().find(|member| member.core.epoch().is_some());
-        let Some(leader) = leader else { return Err("nobody leads".to_owned()) };
+        let Some(leader) = leader else { return Some("nobody leads".to_owned()) };
         let status = leader.core.status();
         if status.role != Role::Leader {
-            return Err("nobody leads".to_owned());
+            return Some("nobody leads".to_owned());
         }
         if leader.core.membership().learners().len() > 0 {
-            return Err("a member does not vote yet".to_owned());
+            return Some("a member does not vote yet".to_owned());
         }
         if leader.core.membership().len() != running.len() {
             let members = leader.core.membership().len();
-            return Err(format!("{members} members, {} running", running.len()));
+            return Some(format!("{members} members, {} running", running.len()));
         }
         for (number, member) in &running {
             let here = member.core.status();
             if leader.core.membership().get(here.own).is_none() {
-                return Err(format!("place {number} runs a member that is none"));
+                return Some(format!("place {number} runs a member that is none"));
             }
             if here.applied_index != status.applied_index
                 || here.applied_index < self.invariants.history.last()
                 || here.commit_index != here.applied_index
             {
-                return Err(format!(
+                return Some(format!(
                     "place {number}, {:?} in term {} ({} writes waiting), has applied {} of {}, the leader {} in term {}",
                     here.role,
                     here.term,
@@ -254,7 +254,7 @@ impl<P: Program> World<P> {
                 ));
             }
         }
-        if self.program.content() { Ok(()) } else { Err("clients are not served".to_owned()) }
+        if self.program.content() { None } else { Some("clients are not served".to_owned()) }
     }
 
     fn last_checks(&mut self) -> Result<(), Violation> {

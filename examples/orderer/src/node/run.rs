@@ -12,7 +12,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryFutureExt as _};
 use skep_raft::{Config, StopReason, Timing};
-use skep_raft_peers::{Bootstrap, CallError, EnterError, Group, Owner, Security, Setup};
+use skep_raft_peers::{
+    Bootstrap, CallError, EnterError, Group, NotAdmitted, Owner, Security, Setup,
+};
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::service::Routes;
@@ -128,15 +130,15 @@ struct Admission(Arc<Shared<Waiter, NodeContext>>);
 
 #[async_trait]
 impl Owner for Admission {
-    async fn admits(&self, name: &str, addr: &str) -> Result<(), String> {
+    async fn admits(&self, name: &str, addr: &str) -> Result<(), NotAdmitted> {
         let admits = |orderer: &Orderer<Waiter>| {
             orderer.state().configuration().is_some_and(|c| c.admits(name, addr))
         };
         match self.0.read(admits) {
             true => Ok(()),
-            false => Err(format!(
+            false => Err(NotAdmitted(format!(
                 "orderer {name} at {addr} is not in the chain's configuration; run: orderer member add {name} {addr}"
-            )),
+            ))),
         }
     }
 

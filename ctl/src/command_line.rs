@@ -3,13 +3,12 @@
 use std::ffi::OsString;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
-
-use crate::{
-    commands::Arguments,
+use skep_ctl_base::{
     errors::{EXIT_ERROR, Failure},
     target::Choice,
-    unused_options,
 };
+
+use crate::{commands::Arguments, unused_options};
 
 /// Parses `words`, which begin with the program's name, and warns of options that have no effect.
 pub fn parse(words: impl Iterator<Item = OsString>) -> Result<Arguments, clap::Error> {

@@ -3,14 +3,19 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{CommandFactory as _, Parser, Subcommand, builder::StyledStr};
+use skep_ctl_backup as backup;
+use skep_ctl_base::{
+    connect::Connection, errors::Failure, output::Output, remote, session::Session, target::Choice,
+};
+use skep_ctl_services::{config, container, secret, service, stack, stats, task};
+use skep_ctl_swarm::{
+    audit, docker_context, doctor, events, info, network, node, raft, status, support_bundle,
+    swarm, user, version,
+};
+use skep_ctl_takeover as takeover;
 use skep_proto::skep::GetStatusRequest;
 
-use crate::{
-    audit, backup, completion, config, connect::Connection, container, dashboard, docker_context,
-    doctor, errors::Failure, events, info, network, node, output::Output, raft, remote, secret,
-    service, session::Session, stack, stats, status, support_bundle, swarm, takeover,
-    target::Choice, task, user, version,
-};
+use crate::{completion, dashboard};
 
 /// Manage a swarm through the control socket of a node, or from another machine
 ///
@@ -58,7 +63,7 @@ pub struct Arguments {
         env = "SKEP_TIMEOUT",
         value_name = "DURATION",
         default_value = "30s",
-        value_parser = crate::duration::duration
+        value_parser = skep_input::duration::duration
     )]
     timeout: Duration,
     /// Print help

@@ -7,6 +7,15 @@ use std::{
 };
 
 use skep_client::entrance::DASHBOARD_USER_AGENT;
+use skep_ctl_base::{
+    browser,
+    connect::Connection,
+    console,
+    errors::{EXIT_USAGE, Failure},
+    input,
+    output::Output,
+    target::Target,
+};
 use skep_dashboard::{Access, Hosts, Options, Password, Printed, PublicUrl, Skep};
 use skep_listener::{
     serve_with,
@@ -15,15 +24,7 @@ use skep_listener::{
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    browser, command_line, commands,
-    connect::Connection,
-    console,
-    errors::{EXIT_USAGE, Failure},
-    input,
-    output::Output,
-    target::Target,
-};
+use crate::{command_line, commands};
 
 /// Show the swarm in the browser, live
 #[derive(Debug, clap::Args)]

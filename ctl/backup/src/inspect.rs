@@ -1,19 +1,18 @@
 //! `skep backup inspect` and `verify`: read a backup without a daemon.
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use serde_json::{Value, json};
+use skep_ctl_base::{
+    errors::Failure,
+    output::{Format, InspectOptions, Output, bytes},
+    page::Page,
+};
+use skep_ctl_operations::backup::{created_at, summary};
 use skep_proto::{
     skep::{BackupFacts, BackupManager},
     swarmkit::Cluster,
 };
 
-use super::BackupFile;
-use crate::{
-    errors::Failure,
-    output::{Format, InspectOptions, Output, bytes},
-    page::Page,
-};
+use crate::BackupFile;
 
 /// Show what a backup has, without a daemon
 #[derive(Debug, clap::Args)]
@@ -64,25 +63,9 @@ impl Verify {
     }
 }
 
-/// The backup in a few words.
-pub fn summary(facts: &BackupFacts) -> String {
-    let of = |kind: &str| match facts.objects.get(kind).copied().unwrap_or_default() {
-        1 => format!("1 {kind}"),
-        count => format!("{count} {kind}s"),
-    };
-    let time = time(facts);
-    format!("{}, {} and {} at {time}", of("node"), of("service"), of("task"))
-}
-
-fn time(facts: &BackupFacts) -> String {
-    let since = Duration::from_secs(u64::try_from(facts.created_at).unwrap_or_default());
-    let time = UNIX_EPOCH.checked_add(since).unwrap_or(UNIX_EPOCH);
-    humantime::format_rfc3339_seconds(time).to_string()
-}
-
 fn page(facts: &BackupFacts) -> Page {
     let mut page = Page::default();
-    page.value(0, "Created at", time(facts));
+    page.value(0, "Created at", created_at(facts));
     page.value(0, "Cluster ID", &facts.cluster_id);
     page.value(0, "Log index", format!("{} (term {})", facts.raft_index, facts.raft_term));
     page.value(0, "Locked", if facts.locked { "yes, with an unlock key" } else { "no" });
@@ -108,7 +91,7 @@ fn whole(facts: &BackupFacts) -> Value {
         })
     };
     json!({
-        "CreatedAt": time(facts),
+        "CreatedAt": created_at(facts),
         "ClusterID": facts.cluster_id,
         "Index": facts.raft_index,
         "Term": facts.raft_term,

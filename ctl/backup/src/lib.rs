@@ -3,7 +3,13 @@
 //! The crate `skep-backup` has the format of the files. `create` writes what a manager sends, `inspect` reads a file without a
 //! daemon, `restore` sends one to a daemon that is in no swarm, and `selected` restores single objects of a running swarm.
 
-pub mod create;
+#![forbid(unsafe_code)]
+
+// Replaces `eprint!` and `eprintln!`, so that the dashboard can capture a command's messages.
+#[macro_use]
+extern crate skep_ctl_base;
+
+mod create;
 mod inspect;
 mod restore;
 mod saved;
@@ -18,8 +24,7 @@ use std::{
 
 use clap::Subcommand;
 use skep_backup::{BackupError, Passphrase, Reader};
-
-use crate::{errors::Failure, session::Session};
+use skep_ctl_base::{errors::Failure, session::Session};
 
 /// The commands of `skep backup`.
 #[derive(Debug, Subcommand)]
@@ -49,7 +54,7 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
 
 /// The file of a backup, and its passphrase.
 #[derive(Debug, clap::Args)]
-pub struct BackupFile {
+pub(crate) struct BackupFile {
     /// File with the passphrase that the backup is sealed with
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,

@@ -4,14 +4,15 @@ use std::iter;
 
 use bytes::Bytes;
 use futures::stream;
-use skep_proto::skep::{BackupFacts, ListUsersRequest, RestoreBackupRequest, RestoreOptions};
-use tonic::Request;
-
-use super::{BackupFile, inspect::summary, selected, selector::Selector};
-use crate::{
+use skep_ctl_base::{
     errors::{Failure, one_line},
     session::Session,
 };
+use skep_ctl_operations::backup::summary;
+use skep_proto::skep::{BackupFacts, ListUsersRequest, RestoreBackupRequest, RestoreOptions};
+use tonic::Request;
+
+use crate::{BackupFile, selected, selector::Selector};
 
 /// Content in a message: few messages, and below the most that the daemon takes.
 const PART_BYTES: usize = 1 << 20;
@@ -52,12 +53,12 @@ pub struct Restore {
 
 impl Restore {
     /// Whether it restores the whole swarm.
-    pub fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         self.only.is_empty()
     }
 
     /// Restores the swarm, or objects.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let unusable = |error| self.backup.unusable(error);
         // Nothing of a damaged file is used.
         let (facts, content) = self.backup.open()?.into_content().map_err(unusable)?;

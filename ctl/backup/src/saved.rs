@@ -2,18 +2,18 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use skep_ctl_base::{
+    errors::{Failure, one_line},
+    objects::Stored,
+};
+use skep_ctl_operations::directory::ids;
 use skep_deployer::{
     payload::Payload,
     references::{Directory, by_name, names_used},
 };
 use skep_proto::swarmkit::{NetworkSpec, ServiceSpec, StoreSnapshot};
 
-use super::selector::{Kind, Selector};
-use crate::{
-    errors::{Failure, one_line},
-    objects::Stored,
-    stack::ids,
-};
+use crate::selector::{Kind, Selector};
 
 /// The objects of a backup.
 pub struct Saved {

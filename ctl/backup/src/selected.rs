@@ -2,6 +2,13 @@
 //!
 //! IDs differ between the backup and the swarm, so services are compared and restored by the names of what they use.
 
+use skep_ctl_base::{
+    errors::{Failure, one_line},
+    objects::Selection,
+    resolve::named,
+    session::Session,
+};
+use skep_ctl_operations::{change, directory::directory, dry_run, payloads};
 use skep_deployer::{
     payload::{self, Payload},
     references::{Directory, by_id, without_missing},
@@ -10,17 +17,9 @@ use skep_proto::swarmkit::{
     CreateNetworkRequest, CreateServiceRequest, NetworkSpec, Service, ServiceSpec, StoreSnapshot,
 };
 
-use super::{
+use crate::{
     saved::Saved,
     selector::{Kind, Selector},
-};
-use crate::{
-    errors::{Failure, one_line},
-    objects::Selection,
-    resolve::named,
-    service::{change, dry_run},
-    session::Session,
-    stack::{directory, payloads},
 };
 
 /// What is to be restored, and how.

@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
-use crate::errors::one_line;
+use skep_ctl_base::errors::one_line;
 
 /// Kinds that can be restored, in the order in which they are: services use the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

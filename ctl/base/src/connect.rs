@@ -167,7 +167,7 @@ impl Connection {
     }
 
     /// Signing in.
-    pub fn authentication(&self) -> AuthenticationClient<Channel> {
+    pub(crate) fn authentication(&self) -> AuthenticationClient<Channel> {
         AuthenticationClient::new(self.channel.clone())
     }
 

@@ -1,25 +1,30 @@
 //! Standard output, standard error and Ctrl-C, as a command sees them.
 //!
 //! The dashboard runs commands in its own process, each on a thread that [`capture`]s their output. So that no message
-//! escapes, `eprint!` and `eprintln!` of this module replace those of the standard library in the whole crate.
+//! escapes, `eprint!` and `eprintln!` of this module replace those of the standard library. Every
+//! crate with commands must import them with `#[macro_use] extern crate skep_ctl_base`.
 
 use std::{
     cell::RefCell,
     io::{self, IsTerminal as _, Write},
 };
 
+/// Like `std::eprint!`, but [`capture`] collects the text.
+#[macro_export]
 macro_rules! eprint {
     ($($format:tt)*) => {
         $crate::console::print_error(&format!($($format)*))
     };
 }
 
+/// Like `std::eprintln!`, but [`capture`] collects the text.
+#[macro_export]
 macro_rules! eprintln {
     () => {
-        eprint!("\n")
+        $crate::eprint!("\n")
     };
     ($($format:tt)*) => {
-        eprint!("{}\n", format_args!($($format)*))
+        $crate::eprint!("{}\n", format_args!($($format)*))
     };
 }
 

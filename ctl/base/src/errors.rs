@@ -15,11 +15,11 @@ pub const EXIT_ERROR: u8 = 1;
 /// Exit code of a usage error; clap uses the same.
 pub const EXIT_USAGE: u8 = 2;
 /// Exit code of a request that was accepted, but did not take effect in time.
-pub const EXIT_NOT_CONVERGED: u8 = 3;
+pub(crate) const EXIT_NOT_CONVERGED: u8 = 3;
 /// Exit code of a diagnosis that found problems.
-pub const EXIT_PROBLEMS: u8 = 4;
+pub(crate) const EXIT_PROBLEMS: u8 = 4;
 /// Exit code of a dry run that found changes.
-pub const EXIT_CHANGES: u8 = 10;
+pub(crate) const EXIT_CHANGES: u8 = 10;
 
 /// Exit code of `skep exec` when it cannot tell that of the command; `docker run` uses the same.
 const EXIT_EXEC_FAILED: u8 = 125;

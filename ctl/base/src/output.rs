@@ -166,7 +166,7 @@ impl Output {
     }
 
     /// Prints JSON with four spaces a level, as Docker does.
-    pub fn indented(&mut self, value: &impl Serialize) -> Result<(), Failure> {
+    pub(crate) fn indented(&mut self, value: &impl Serialize) -> Result<(), Failure> {
         let mut text = Vec::new();
         let formatter = serde_json::ser::PrettyFormatter::with_indent(b"    ");
         let mut serializer = serde_json::Serializer::with_formatter(&mut text, formatter);

@@ -21,10 +21,10 @@ use crate::{
 };
 
 /// Holds a token of a user, or the ID token of a pipeline.
-pub const TOKEN_VARIABLE: &str = "SKEP_TOKEN";
+pub(crate) const TOKEN_VARIABLE: &str = "SKEP_TOKEN";
 
 /// They take precedence over the current context.
-pub const TARGET_VARIABLES: [&str; 3] = ["SKEP_HOST", "SKEP_CONTEXT", "SKEP_SOCKET"];
+pub(crate) const TARGET_VARIABLES: [&str; 3] = ["SKEP_HOST", "SKEP_CONTEXT", "SKEP_SOCKET"];
 
 /// The global options that choose the target.
 #[derive(Clone, Debug, Default)]
@@ -50,7 +50,7 @@ pub enum Target {
 }
 
 /// The value of the token's variable, unless it is empty.
-pub fn token_variable() -> Option<Zeroizing<String>> {
+pub(crate) fn token_variable() -> Option<Zeroizing<String>> {
     let text = Zeroizing::new(env::var(TOKEN_VARIABLE).ok()?);
     // Some files of variables keep the quotes.
     let text = text.trim().trim_matches(['"', '\'']);

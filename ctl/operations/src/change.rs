@@ -1,14 +1,13 @@
 //! Updates of a service, with retries on version conflicts.
 
-use skep_proto::swarmkit::{
-    Service, ServiceSpec, UpdateServiceRequest, service_spec::Mode,
-    update_service_request::Rollback,
-};
-
-use crate::{
+use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, is_out_of_sequence},
     resolve::resolve,
+};
+use skep_proto::swarmkit::{
+    Service, ServiceSpec, UpdateServiceRequest, service_spec::Mode,
+    update_service_request::Rollback,
 };
 
 /// Maximum number of attempts of an update. The managers' own updates of a service conflict too.

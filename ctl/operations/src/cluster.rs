@@ -1,14 +1,13 @@
 //! The cluster object, and updates with retries on version conflicts.
 
 use skep_client::machines;
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, is_out_of_sequence},
+};
 use skep_proto::swarmkit::{
     Cluster, ClusterSpec, KeyRotation, ListClustersRequest, Node, NodeSpec, UpdateClusterRequest,
     UpdateNodeRequest,
-};
-
-use crate::{
-    connect::Connection,
-    errors::{Failure, is_out_of_sequence},
 };
 
 /// Maximum number of attempts of an update. Each conflict means that another update succeeded, so a few are enough.

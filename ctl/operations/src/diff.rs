@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use serde_json::Value;
-
-use crate::errors::one_line;
+use skep_ctl_base::errors::one_line;
 
 /// One field that differs.
 #[derive(Debug, PartialEq, Eq)]

@@ -2,14 +2,13 @@
 
 use std::collections::HashMap;
 
-use skep_deployer::references::Directory;
-use skep_proto::swarmkit::{Config, Network, Secret};
-
-use crate::{
+use skep_ctl_base::{
     connect::Connection,
     errors::Failure,
     objects::{Selection, Stored},
 };
+use skep_deployer::references::Directory;
+use skep_proto::swarmkit::{Config, Network, Secret};
 
 /// The networks, secrets and configs of the swarm.
 pub async fn directory(connection: &Connection) -> Result<Directory, Failure> {

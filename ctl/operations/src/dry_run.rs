@@ -1,13 +1,14 @@
 //! `--dry-run`: what a command would change, without changing it.
 
 use serde_json::{Value, json};
+use skep_ctl_base::{errors::Failure, session::Session};
 use skep_proto::swarmkit::{Service, ServiceSpec};
+use skep_shapes as shapes;
 
-use super::{
+use crate::{
     diff::{Difference, differences},
     plan,
 };
-use crate::{errors::Failure, session::Session, shapes};
 
 /// The option of commands that can say what they would do.
 #[derive(Debug, clap::Args)]

@@ -3,6 +3,10 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use serde_json::{Value, json};
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+};
 use skep_proto::{
     moves::Drain,
     skep::{DeadlineAction, ListMovesRequest, ListMovesResponse, NodeDrain, TaskMove},
@@ -10,11 +14,7 @@ use skep_proto::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    connect::Connection,
-    errors::{Failure, one_line},
-    service::wait::{SILENCE_MAX, TICK, is_passing},
-};
+use crate::wait::{SILENCE_MAX, TICK, is_passing};
 
 /// The time that the leader has where the answer is only an addition to others.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);

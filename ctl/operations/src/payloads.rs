@@ -3,18 +3,17 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use skep_ctl_base::{
+    connect::Connection,
+    errors::Failure,
+    objects::{Selection, Stored as _},
+};
 use skep_deployer::payload::{Kind, Payload, StoredPayload};
 use skep_proto::swarmkit::{
     Config, CreateConfigRequest, CreateSecretRequest, Meta, Secret, UpdateConfigRequest,
     UpdateSecretRequest,
 };
 use tonic::Status;
-
-use crate::{
-    connect::Connection,
-    errors::Failure,
-    objects::{Selection, Stored as _},
-};
 
 /// The secrets or configs that `selection` names.
 pub async fn list(

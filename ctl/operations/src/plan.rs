@@ -1,18 +1,18 @@
 //! Predicted placement of the tasks of a spec.
 
 use serde_json::{Value, json};
+use skep_ctl_base::{
+    errors::{Failure, one_line},
+    output::{Column, column},
+    session::Session,
+};
 use skep_proto::{
     skep::{PlanRequest, PlanResponse, PlannedAction, PlannedTask},
     swarmkit::{Service, ServiceSpec},
 };
 use tonic::Code;
 
-use super::explain::waiting_lines;
-use crate::{
-    errors::{Failure, one_line},
-    output::{Column, column},
-    session::Session,
-};
+use crate::placement::waiting_lines;
 
 const COLUMNS: &[Column] = &[
     column("Action", "ACTION"),

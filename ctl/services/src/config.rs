@@ -2,19 +2,10 @@
 
 use bytes::Bytes;
 use clap::Subcommand;
-use serde_json::{Value, json};
+use skep_ctl_base::{errors::Failure, input, session::Session, stored};
 use skep_proto::swarmkit::{Annotations, Config, ConfigSpec, CreateConfigRequest, Driver};
 
-use crate::{
-    errors::Failure,
-    input,
-    objects::Stored as _,
-    output::{Column, column},
-    payload,
-    session::Session,
-    shapes::{self, time},
-    stored::{self, Shown},
-};
+use crate::payload;
 
 /// The commands of `skep config`.
 #[derive(Debug, Subcommand)]
@@ -76,28 +67,5 @@ impl Create {
         let config = reply.map_err(Failure::call(doing.clone()))?.into_inner().config;
         let config = config.ok_or(Failure::Incomplete { doing, missing: "config" })?;
         session.output.line(config.id)
-    }
-}
-
-impl Shown for Config {
-    const COLUMNS: &'static [Column] = &[
-        column("ID", "ID"),
-        column("Name", "NAME"),
-        column("CreatedAt", "CREATED"),
-        column("UpdatedAt", "UPDATED"),
-    ];
-
-    fn row(&self) -> Value {
-        let meta = self.meta.as_ref();
-        json!({
-            "ID": self.id,
-            "Name": self.name(),
-            "CreatedAt": time::ago_or_nothing(meta.and_then(|m| m.created_at.as_ref())),
-            "UpdatedAt": time::ago_or_nothing(meta.and_then(|m| m.updated_at.as_ref())),
-        })
-    }
-
-    fn inspected(&self) -> Value {
-        shapes::inspect::config(self)
     }
 }

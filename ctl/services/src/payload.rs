@@ -1,8 +1,7 @@
 //! Secrets and configs for people, a line each.
 
+use skep_ctl_base::page::Page;
 use skep_proto::swarmkit::{Annotations, Config, Driver, Meta, Secret};
-
-use crate::page::Page;
 
 /// A secret, without its data.
 pub fn secret(secret: &Secret) -> Vec<String> {

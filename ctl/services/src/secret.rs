@@ -2,19 +2,10 @@
 
 use bytes::Bytes;
 use clap::Subcommand;
-use serde_json::{Value, json};
+use skep_ctl_base::{errors::Failure, input, session::Session, stored};
 use skep_proto::swarmkit::{Annotations, CreateSecretRequest, Driver, Secret, SecretSpec};
 
-use crate::{
-    errors::Failure,
-    input,
-    objects::Stored as _,
-    output::{Column, column},
-    payload,
-    session::Session,
-    shapes::{self, time},
-    stored::{self, Shown},
-};
+use crate::payload;
 
 /// The commands of `skep secret`.
 #[derive(Debug, Subcommand)]
@@ -84,31 +75,5 @@ impl Create {
         let secret = reply.map_err(Failure::call(doing.clone()))?.into_inner().secret;
         let secret = secret.ok_or(Failure::Incomplete { doing, missing: "secret" })?;
         session.output.line(secret.id)
-    }
-}
-
-impl Shown for Secret {
-    const COLUMNS: &'static [Column] = &[
-        column("ID", "ID"),
-        column("Name", "NAME"),
-        column("Driver", "DRIVER"),
-        column("CreatedAt", "CREATED"),
-        column("UpdatedAt", "UPDATED"),
-    ];
-
-    fn row(&self) -> Value {
-        let driver = self.spec.as_ref().and_then(|s| s.driver.as_ref());
-        let meta = self.meta.as_ref();
-        json!({
-            "ID": self.id,
-            "Name": self.name(),
-            "Driver": driver.map_or("", |d| &d.name),
-            "CreatedAt": time::ago_or_nothing(meta.and_then(|m| m.created_at.as_ref())),
-            "UpdatedAt": time::ago_or_nothing(meta.and_then(|m| m.updated_at.as_ref())),
-        })
-    }
-
-    fn inspected(&self) -> Value {
-        shapes::inspect::secret(self)
     }
 }

@@ -4,19 +4,18 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use serde_json::{Value, json};
-use skep_proto::skep::{
-    GetUsageHistoryRequest, GetUsageRequest, ResourceUsage, UsageGroup, UsageRow,
-    get_usage_history_request::Subject,
-};
-
-use crate::{
+use skep_ctl_base::{
     console::Stream,
     errors::{Failure, one_line},
     name_arg::NameArg,
     output::{Column, Format, ListOptions, bytes, column},
     session::Session,
-    shapes::time::timestamp,
 };
+use skep_proto::skep::{
+    GetUsageHistoryRequest, GetUsageRequest, ResourceUsage, UsageGroup, UsageRow,
+    get_usage_history_request::Subject,
+};
+use skep_shapes::time::timestamp;
 
 /// Nodes report every five seconds, each at its own time.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);

@@ -1,22 +1,12 @@
 //! `skep task`: read-only, since tasks are managed through their services.
 
-mod filter;
-mod history;
-mod list;
-mod names;
-pub mod query;
-mod row;
-
 use clap::Subcommand;
-use skep_proto::swarmkit::list_tasks_request::Filters;
-
-pub use list::{Listing, print, without_digest};
-pub use names::{Names, name};
-pub use query::{list, list_raw, resolve};
-
-use crate::{
-    errors::Failure, name_arg::NameArg, output::InspectOptions, session::Session, shapes, stored,
+use skep_ctl_base::{
+    errors::Failure, name_arg::NameArg, output::InspectOptions, session::Session, stored,
 };
+use skep_ctl_operations::task::{Listing, print, resolve};
+use skep_proto::swarmkit::list_tasks_request::Filters;
+use skep_shapes as shapes;
 
 /// The commands of `skep task`.
 #[derive(Debug, Subcommand)]

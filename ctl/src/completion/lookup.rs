@@ -2,18 +2,17 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use skep_proto::swarmkit::{Config, Network, Node, Secret, Service, list_tasks_request::Filters};
-use tokio::{runtime::Handle, time::timeout};
-use tonic::Status;
-
-use crate::{
+use skep_ctl_base::{
     connect::Connection,
     name_arg::Kind,
     objects::{Selection, Stored},
-    stack,
     target::Choice,
-    task::{self, name},
 };
+use skep_ctl_operations::task::{self, name};
+use skep_ctl_services::stack;
+use skep_proto::swarmkit::{Config, Network, Node, Secret, Service, list_tasks_request::Filters};
+use tokio::{runtime::Handle, time::timeout};
+use tonic::Status;
 
 /// Timeout of a lookup. The shell is blocked meanwhile.
 const LOOKUP_MAX: Duration = Duration::from_millis(500);

@@ -14,15 +14,15 @@ use clap_complete::{
     engine::{CompletionCandidate, complete},
     generate,
 };
-use tokio::runtime::Handle;
-
-use self::{line::Line, lookup::Lookup};
-use crate::{
+use skep_ctl_base::{
     errors::Failure,
     name_arg::{Kind, NameArg},
     output::Output,
     target::Choice,
 };
+use tokio::runtime::Handle;
+
+use self::{line::Line, lookup::Lookup};
 
 /// Print a shell completion script
 #[derive(Debug, clap::Args)]

@@ -3,13 +3,14 @@
 use std::time::SystemTime;
 
 use serde_json::{Value, json};
-use skep_proto::skep::{AuditRecord, ListAuditRecordsRequest};
-
-use crate::{
+use skep_ctl_base::{
     errors::{Failure, one_line},
     output::{Column, Format, ListOptions, column},
     session::Session,
-    shapes::time::timestamp,
+};
+use skep_proto::skep::{AuditRecord, ListAuditRecordsRequest};
+use skep_shapes::{
+    time::timestamp,
     time_arg::{self, TimeArg},
 };
 

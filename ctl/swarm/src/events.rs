@@ -7,13 +7,12 @@ use skep_client::{
     backend::Backend,
     events::{EventError, EventStream, KINDS, ObjectEvent, Query},
 };
-
-use crate::{
+use skep_ctl_base::{
     errors::{Failure, one_line},
     output::Format,
     session::Session,
-    time_arg::{self, TimeArg},
 };
+use skep_shapes::time_arg::{self, TimeArg};
 
 /// Show changes of the swarm as they are committed
 #[derive(Debug, clap::Args)]

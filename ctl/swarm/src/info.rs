@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
+use skep_ctl_base::{
+    errors::Failure,
+    objects::{Selection, Stored as _},
+    output::{Format, InspectOptions, Output},
+    target::Target,
+};
 use skep_proto::{
     skep::DaemonState,
     swarmkit::{Node, Service},
 };
 
-use crate::{
-    errors::Failure,
-    objects::{Selection, Stored as _},
-    output::{Format, InspectOptions, Output},
-    status,
-    target::Target,
-};
+use crate::status;
 
 /// Show the state of the daemon and the size of its swarm
 #[derive(Debug, clap::Args)]

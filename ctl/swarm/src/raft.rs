@@ -4,18 +4,17 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use serde_json::{Value, json};
-use skep_proto::skep::{
-    GetRaftStatusRequest, GetRaftStatusResponse, RaftPeer, TransferLeadershipRequest,
-};
-
-use crate::{
-    duration::duration_text,
+use skep_ctl_base::{
     errors::Failure,
     name_arg::NameArg,
     objects::Stored as _,
     output::{Column, Format, InspectOptions, Output, bytes, column},
     resolve::resolve_node,
     session::Session,
+};
+use skep_input::duration::duration_text;
+use skep_proto::skep::{
+    GetRaftStatusRequest, GetRaftStatusResponse, RaftPeer, TransferLeadershipRequest,
 };
 
 /// A transfer waits for the target to catch up and for an election.

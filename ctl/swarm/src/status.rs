@@ -9,17 +9,17 @@ use std::{
 
 use serde_json::{Value, json};
 use skep_client::machines::own_id;
-use skep_proto::skep::{DaemonState, GetStatusRequest, GetStatusResponse, GossipPort};
-use tokio::time::{Instant, sleep};
-
-use crate::{
-    cluster::cluster,
+use skep_ctl_base::{
     errors::{Failure, advice, state_hint},
-    network::shortages,
     output::{Format, InspectOptions, Output},
-    shapes::time::timestamp,
     target::Target,
 };
+use skep_ctl_operations::cluster::cluster;
+use skep_proto::skep::{DaemonState, GetStatusRequest, GetStatusResponse, GossipPort};
+use skep_shapes::time::timestamp;
+use tokio::time::{Instant, sleep};
+
+use crate::network::shortages;
 
 /// How often a daemon that is not ready is asked again.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -28,7 +28,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Debug, clap::Args)]
 pub struct StatusCommand {
     /// Wait until the daemon is active and, on a manager, the swarm has a leader and a quorum; exit code 3 on timeout
-    #[arg(long, value_name = "DURATION", value_parser = crate::duration::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = skep_input::duration::duration)]
     wait: Option<Duration>,
     #[command(flatten)]
     options: InspectOptions,
@@ -71,7 +71,7 @@ fn docker_host(control: &Path) -> Option<String> {
 }
 
 /// What the daemon says of itself.
-pub async fn ask(target: &Target, timeout: Duration) -> Result<GetStatusResponse, Failure> {
+pub(crate) async fn ask(target: &Target, timeout: Duration) -> Result<GetStatusResponse, Failure> {
     let connection = target.open(timeout).await?;
     let reply = connection.daemon().get_status(connection.request(GetStatusRequest {})).await;
     Ok(reply.map_err(Failure::call("read the state of the daemon"))?.into_inner())
@@ -127,7 +127,7 @@ fn word(state: DaemonState) -> &'static str {
 }
 
 /// Prints what the daemon says of itself for people.
-pub fn print(output: &mut Output, status: &GetStatusResponse) -> Result<(), Failure> {
+pub(crate) fn print(output: &mut Output, status: &GetStatusResponse) -> Result<(), Failure> {
     let role = status.role.strip_prefix("swarm-").unwrap_or(&status.role);
     let role = if status.is_leader { format!("{role} (leader)") } else { role.to_owned() };
     let managers: Vec<String> =
@@ -178,7 +178,7 @@ fn expiry(status: &GetStatusResponse) -> Option<String> {
 }
 
 /// All of it as JSON.
-pub fn whole(status: &GetStatusResponse) -> Value {
+pub(crate) fn whole(status: &GetStatusResponse) -> Value {
     let managers: Vec<Value> =
         status.managers.iter().map(|m| json!({ "NodeID": m.node_id, "Addr": m.addr })).collect();
     json!({

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use serde_json::json;
-
-use crate::{
+use skep_ctl_base::{
     errors::Failure,
     output::{Format, InspectOptions, Output},
-    status,
     target::Target,
 };
+
+use crate::status;
 
 /// Show the versions of skep and of the daemon
 #[derive(Debug, clap::Args)]

@@ -6,6 +6,8 @@ use std::{
 };
 
 use skep_client::machines;
+use skep_ctl_base::{connect::Connection, errors::Failure, input, objects::Stored};
+use skep_ctl_operations::cluster::{set_fast_timing, update_cluster};
 use skep_proto::{
     pairing,
     skep::{JoinRequest, LeaveRequest, TransferLeadershipRequest},
@@ -13,14 +15,7 @@ use skep_proto::{
 };
 use zeroize::Zeroizing;
 
-use super::{check::SWARM_SOCKET, engine, plan::Step};
-use crate::{
-    cluster::{set_fast_timing, update_cluster},
-    connect::Connection,
-    errors::Failure,
-    input,
-    objects::Stored,
-};
+use crate::{check::SWARM_SOCKET, engine, plan::Step};
 
 /// A join dials managers, asks for a certificate and waits for the leader to dial back. A transfer waits for an election.
 const LONG_LIMIT_MIN: Duration = Duration::from_secs(60);
@@ -55,12 +50,12 @@ pub struct JoinOptions {
 
 impl JoinOptions {
     /// By way of this engine alone.
-    pub fn by_engine(docker_socket: Option<PathBuf>) -> JoinOptions {
+    pub(crate) fn by_engine(docker_socket: Option<PathBuf>) -> JoinOptions {
         JoinOptions { docker_socket, ..JoinOptions::default() }
     }
 
     /// Uses the engine of this skepd, unless the command line says how to join.
-    pub async fn use_own_engine(&mut self, connection: &Connection) -> Result<(), Failure> {
+    pub(crate) async fn use_own_engine(&mut self, connection: &Connection) -> Result<(), Failure> {
         let socket = connection.status().await?.engine_socket;
         self.has_engine = !socket.is_empty();
         if self.has_engine && !self.is_known() {
@@ -70,19 +65,19 @@ impl JoinOptions {
     }
 
     /// Whether the command line says how to join.
-    pub fn is_known(&self) -> bool {
+    pub(crate) fn is_known(&self) -> bool {
         !self.join.is_empty() || self.docker_socket.is_some()
     }
 
     /// Where a stock manager of this machine answers, as far as the command line tells.
-    pub fn stock_manager(&self) -> Option<&Path> {
+    pub(crate) fn stock_manager(&self) -> Option<&Path> {
         let usual = self.docker_socket.as_deref().is_some_and(pairing::is_docker_socket)
             && Path::new(SWARM_SOCKET).exists();
         self.swarm_socket.as_deref().or(usual.then_some(Path::new(SWARM_SOCKET)))
     }
 
     /// Joins the swarm.
-    pub async fn join(&self, connection: &Connection) -> Result<(), Failure> {
+    pub(crate) async fn join(&self, connection: &Connection) -> Result<(), Failure> {
         let (remote_addrs, token) = match (&self.docker_socket, self.token.as_deref()) {
             (Some(socket), _) => {
                 let invitation = engine::invitation(socket).await?;

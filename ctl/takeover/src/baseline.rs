@@ -4,6 +4,17 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use skep_ctl_base::{
+    connect::Connection,
+    errors::Failure,
+    message_json::message_json,
+    objects::{Selection, Stored},
+};
+use skep_ctl_operations::{
+    cluster::{TIMING_LABEL, cluster},
+    diff::{Difference, differences},
+    task::{Names, name},
+};
 use skep_proto::{
     pairing::PLACEMENT_ROLE_LABEL,
     role_constraint::as_written,
@@ -13,16 +24,7 @@ use skep_proto::{
     },
 };
 
-use super::inventory::is_skep;
-use crate::{
-    cluster::{TIMING_LABEL, cluster},
-    connect::Connection,
-    errors::Failure,
-    message_json::message_json,
-    objects::{Selection, Stored},
-    service::diff::{Difference, differences},
-    task::{Names, name},
-};
+use crate::inventory::is_skep;
 
 /// A container that ran.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -196,7 +198,7 @@ pub fn compare(before: &Baseline, now: &SwarmState) -> Comparison {
     for (id, container) in &before.containers {
         let outcome = outcome(container, tasks.get(id.as_str()).copied(), &now.names);
         let Container { name, node, container: id, .. } = container;
-        let id = crate::output::short_id(id);
+        let id = skep_ctl_base::output::short_id(id);
         let what = format!("container {id} of {name} on {node}");
         match outcome {
             ContainerOutcome::Runs => found.running += 1,
@@ -204,7 +206,7 @@ pub fn compare(before: &Baseline, now: &SwarmState) -> Comparison {
             ContainerOutcome::Stopped => found.different.push(format!("{what} was told to stop")),
             ContainerOutcome::Replaced(new) => found.different.push(format!(
                 "{what} was replaced: now {} with process {}, running since {}",
-                crate::output::short_id(&new.container),
+                skep_ctl_base::output::short_id(&new.container),
                 new.pid,
                 new.since
             )),

@@ -1,10 +1,11 @@
 //! Steps in the operator's words.
 
-use super::{
+use skep_ctl_base::errors::one_line;
+
+use crate::{
     observe::{Kind, SwarmView},
     plan::{Direction, Step, WaitCondition},
 };
-use crate::errors::one_line;
 
 /// What a step does, as an order: "make m1 the leader".
 pub fn action(step: &Step, view: &SwarmView) -> String {

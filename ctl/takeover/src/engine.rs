@@ -1,19 +1,13 @@
 //! The Docker Engine of this machine, asked through its socket: it knows the swarm's managers and the token that lets others
 //! in, and can remove a node that has left.
 
-use std::{error::Error, path::Path};
+use std::path::Path;
 
-use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper::{Method, Request, body::Bytes, client::conn::http1, header::HOST};
-use hyper_util::rt::TokioIo;
+use hyper::Method;
 use serde_json::Value;
-use tokio::net::UnixStream;
+use skep_ctl_base::errors::{Failure, one_line};
+use skep_ctl_operations::machine::engine::request;
 use zeroize::Zeroizing;
-
-use crate::errors::{Failure, one_line};
-
-/// An answer is a few KiB; it grows with the engine's labels and plugins.
-const ANSWER_BYTES_MAX: usize = 4 << 20;
 
 /// What it takes to join a swarm as a manager.
 pub struct Invitation {
@@ -49,24 +43,4 @@ async fn ask(socket: &Path, method: Method, path: &str) -> Result<Value, Failure
         Failure::Invalid(format!("cannot reach the Docker Engine at {socket}: {}", one_line(&why)))
     })?;
     Ok(serde_json::from_slice(&answer).unwrap_or_default())
-}
-
-/// Makes a request, and gives the body of the answer; the error says why there is none.
-pub async fn request(socket: &Path, method: Method, path: &str) -> Result<Bytes, String> {
-    let exchange = async {
-        let stream = UnixStream::connect(socket).await?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        // It ends when the sender is dropped, and what went wrong with it is seen in the exchange.
-        tokio::spawn(connection);
-        let request = Request::builder().method(method).uri(path).header(HOST, "docker");
-        let answer = sender.send_request(request.body(Empty::<Bytes>::new())?).await?;
-        let status = answer.status();
-        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await?.to_bytes();
-        if status.is_success() {
-            return Ok(body);
-        }
-        let said: Value = serde_json::from_slice(&body).unwrap_or_default();
-        Err(said["message"].as_str().unwrap_or(status.as_str()).into())
-    };
-    exchange.await.map_err(|error: Box<dyn Error + Send + Sync>| error.to_string())
 }

@@ -2,6 +2,8 @@
 
 use std::time::SystemTime;
 
+use skep_ctl_base::{connect::Connection, errors::Failure};
+use skep_ctl_operations::cluster::cluster;
 use skep_proto::{
     pairing::is_managers_engine,
     role_constraint::as_written,
@@ -13,8 +15,6 @@ use skep_proto::{
     },
 };
 use tonic::Code;
-
-use crate::{cluster::cluster, connect::Connection, errors::Failure};
 
 /// What the engine version of a Skep node begins with.
 const SKEP_VERSION: &str = "skep-";

@@ -4,9 +4,15 @@
 //! goes round: look, decide, ask, do. `record` is the file that outlives a run, `baseline` compares containers and objects
 //! with what was there before.
 
+#![forbid(unsafe_code)]
+
+// Replaces `eprint!` and `eprintln!`, so that the dashboard can capture a command's messages.
+#[macro_use]
+extern crate skep_ctl_base;
+
 mod act;
 mod baseline;
-pub mod check;
+mod check;
 mod describe;
 mod engine;
 mod inventory;
@@ -20,15 +26,15 @@ mod status;
 use std::{path::Path, time::Duration};
 
 use clap::Subcommand;
+use skep_ctl_base::{
+    connect::Connection, errors::Failure, name_arg::NameArg, output::Output, session::Session,
+};
 
 use self::{
     act::JoinOptions,
     plan::{Direction, Phase},
     record::Wish,
     run::{Bounds, Options, Runner, Wanted},
-};
-use crate::{
-    connect::Connection, errors::Failure, name_arg::NameArg, output::Output, session::Session,
 };
 
 /// The commands of `skep takeover`.

@@ -1,10 +1,9 @@
 //! What stops working when stock managers are back.
 
+use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::finding::shortened;
 use skep_objects::{cron::is_scheduled, labels, service::is_job, sticky::is_sticky_in};
 use skep_proto::swarmkit::{Cluster, Service};
-
-use crate::objects::Stored as _;
 
 /// Whether a service uses a feature, and what it loses.
 type Feature<'f> = (&'f dyn Fn(&Service) -> bool, &'f str);

@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, state_hint},
+    objects::Stored as _,
+};
+use skep_ctl_operations::cluster::{cluster, has_fast_timing};
 use skep_proto::{
     pairing,
     skep::{DaemonState, GetRaftStatusRequest, GetRaftStatusResponse},
     swarmkit::{self, ListNodesRequest, NodeRole, node_status, raft_member_status::Reachability},
 };
 
-use super::inventory::{engine_version, is_skep};
-use crate::{
-    cluster::{cluster, has_fast_timing},
-    connect::Connection,
-    errors::{Failure, state_hint},
-    objects::Stored as _,
-};
+use crate::inventory::{engine_version, is_skep};
 
 /// A member that lacks at most this many log entries is caught up: a busy swarm writes while one looks.
 const LAG_ENTRIES_MAX: u64 = 500;
@@ -77,12 +77,12 @@ pub struct Node {
 
 impl Node {
     /// Whether it is a manager, becomes one, or has not yet ceased to be one.
-    pub fn manages(&self) -> bool {
+    pub(crate) fn manages(&self) -> bool {
         self.wanted == NodeRole::Manager || self.role == NodeRole::Manager || self.member.is_some()
     }
 
     /// Whether it is a member that answers the leader.
-    pub fn is_reachable_member(&self) -> bool {
+    pub(crate) fn is_reachable_member(&self) -> bool {
         self.member.is_some_and(|member| member.reachable)
     }
 }

@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use skep_proto::swarmkit::NodeRole;
 
-use super::observe::{Kind, Local, Member, Node, SwarmView};
+use crate::observe::{Kind, Local, Member, Node, SwarmView};
 
 /// A part of the takeover. They follow each other in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]

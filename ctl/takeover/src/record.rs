@@ -11,13 +11,13 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use skep_ctl_base::errors::Failure;
 use skep_host::FileLock;
 
-use super::{
+use crate::{
     baseline::Baseline,
     plan::{Direction, Goal, Phase},
 };
-use crate::errors::Failure;
 
 /// Where records are, unless a command names one.
 pub const FOLDER: &str = "/var/lib/skep-takeover";

@@ -3,19 +3,19 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
+use skep_ctl_base::{
+    errors::{Failure, one_line},
+    output::{Format, InspectOptions},
+    session::Session,
+};
 use skep_diagnosis::finding::counted;
+use skep_shapes::words;
 
-use super::{
+use crate::{
     observe::{Kind, Local, Node, SwarmView, observe},
     plan::Direction,
     record::{Record, RecordFile, Wish},
     run::{Options, plan_lines},
-};
-use crate::{
-    errors::{Failure, one_line},
-    output::{Format, InspectOptions},
-    session::Session,
-    shapes::words,
 };
 
 /// Show the progress and the next steps of a takeover
@@ -54,7 +54,7 @@ pub async fn abort_run(options: &Options, session: &Session) -> Result<bool, Fai
 
 impl Set {
     /// Writes the wish into the record.
-    pub async fn run(self, wish: Wish, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, wish: Wish, mut session: Session) -> Result<(), Failure> {
         let file = file(self.record.as_deref(), &session).await?;
         set(&file, wish)?;
         session

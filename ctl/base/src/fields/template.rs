@@ -30,7 +30,7 @@ impl Template {
     }
 
     /// The paths of the fields, for the columns of a table.
-    pub fn paths(&self) -> Vec<String> {
+    pub(crate) fn paths(&self) -> Vec<String> {
         let path = |piece: &Piece| match piece {
             Piece::Value(Expression::Path(path)) => Some(path.join(".")),
             _ => None,
@@ -150,7 +150,7 @@ fn call(function: Function, values: &[Value]) -> Result<Value, FieldsError> {
         },
         Function::Lower => text(str::to_lowercase),
         Function::Upper => text(str::to_uppercase),
-        Function::Title => text(crate::shapes::words::capitalized),
+        Function::Title => text(skep_shapes::words::capitalized),
         Function::Eq => Ok(json!(rest.iter().any(|other| other == first))),
         Function::Ne => Ok(json!(rest.iter().all(|other| other != first))),
         Function::Not => Ok(json!(!holds(first))),

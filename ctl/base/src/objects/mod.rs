@@ -1,6 +1,8 @@
 //! What nodes, services, secrets, configs and networks have in common at the control interface: get, list with
 //! filters, and remove. One trait, so that lookup and removal are implemented once.
 
+mod nodes;
+
 use std::collections::BTreeMap;
 
 use skep_proto::swarmkit::{self as api, Config, Network, Secret, Service};

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use skep_proto::skep::{GetSignInOptionsRequest, Grant, SignOutRequest};
+use skep_shapes::time::timestamp;
 
 use super::{
     contexts::{Context, Contexts, LOCAL},
@@ -13,7 +14,6 @@ use crate::{
     errors::Failure,
     output::{Column, Format, InspectOptions, ListOptions, Output, column},
     session::Session,
-    shapes::time::timestamp,
     target::Target,
 };
 

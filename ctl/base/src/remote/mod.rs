@@ -4,7 +4,7 @@
 //! `logout` and `whoami`.
 
 pub mod commands;
-pub mod contexts;
+pub(crate) mod contexts;
 mod dial;
 pub mod login;
 

@@ -1,5 +1,7 @@
 //! Shared implementation of `ls`, `inspect` and `rm`.
 
+pub mod rows;
+
 use serde_json::Value;
 
 use crate::{

@@ -1,12 +1,16 @@
 //! What the Docker Engine of this machine says of itself.
 
-use std::{path::Path, time::Duration};
+use std::{error::Error, path::Path, time::Duration};
 
-use hyper::Method;
+use http_body_util::{BodyExt as _, Empty, Limited};
+use hyper::{Method, Request, body::Bytes, client::conn::http1, header::HOST};
+use hyper_util::rt::TokioIo;
 use serde::Deserialize;
-use tokio::time::timeout;
+use serde_json::Value;
+use tokio::{net::UnixStream, time::timeout};
 
-use crate::takeover::engine::request;
+/// An answer is a few KiB; it grows with the engine's labels and plugins.
+const ANSWER_BYTES_MAX: usize = 4 << 20;
 
 /// What is read of `GET /info`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -41,6 +45,26 @@ pub async fn ask(socket: &Path, limit: Duration) -> Result<Engine, String> {
     let answer = timeout(limit, request(socket, Method::GET, "/info")).await;
     let body = answer.unwrap_or_else(|_| Err("timed out".into()))?;
     serde_json::from_slice(&body).map_err(|error| format!("invalid response: {error}"))
+}
+
+/// Makes a request, and gives the body of the answer; the error says why there is none.
+pub async fn request(socket: &Path, method: Method, path: &str) -> Result<Bytes, String> {
+    let exchange = async {
+        let stream = UnixStream::connect(socket).await?;
+        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        // It ends when the sender is dropped, and what went wrong with it is seen in the exchange.
+        tokio::spawn(connection);
+        let request = Request::builder().method(method).uri(path).header(HOST, "docker");
+        let answer = sender.send_request(request.body(Empty::<Bytes>::new())?).await?;
+        let status = answer.status();
+        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await?.to_bytes();
+        if status.is_success() {
+            return Ok(body);
+        }
+        let said: Value = serde_json::from_slice(&body).unwrap_or_default();
+        Err(said["message"].as_str().unwrap_or(status.as_str()).into())
+    };
+    exchange.await.map_err(|error: Box<dyn Error + Send + Sync>| error.to_string())
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! The machine that skepd is to run on: its ports, its disk and its engine.
 
+pub mod engine;
+
 use std::{
     collections::BTreeSet,
     fs, io,
@@ -8,11 +10,11 @@ use std::{
     time::Duration,
 };
 
+use skep_ctl_base::connect::Connection;
 use skep_diagnosis::{Finding, Severity, disk, finding::command};
 use skep_proto::skep::GetStatusRequest;
 
-use super::engine::{self, Engine};
-use crate::connect::Connection;
+use self::engine::Engine;
 
 /// Where Docker Engines find each other.
 const GOSSIP_PORT: u16 = 7946;
@@ -95,7 +97,7 @@ impl Machine {
 
 /// The state of the machine; an error text where it cannot be read.
 #[derive(Clone, Debug)]
-pub struct MachineState {
+struct MachineState {
     /// The engine's socket.
     pub docker_socket: PathBuf,
     /// Where skepd is to listen.
@@ -220,7 +222,7 @@ fn listening_port(line: &str) -> Option<u16> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::takeover::check::engine::{FirewallBackend, Swarm};
+    use crate::machine::engine::{FirewallBackend, Swarm};
 
     fn healthy() -> MachineState {
         MachineState {

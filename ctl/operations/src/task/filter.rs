@@ -1,12 +1,15 @@
 //! `--filter` of the listings of tasks. Values of one key are alternatives; keys narrow each other down.
 
+use skep_ctl_base::{
+    connect::Connection,
+    errors::Failure,
+    objects::Stored as _,
+    resolve::{resolve, resolve_node},
+};
 use skep_proto::swarmkit::{Node, Service, Task, TaskState, list_tasks_request::Filters};
+use skep_shapes::words;
 
 use super::names::{Names, name};
-use crate::{
-    connect::Connection, errors::Failure, objects::Stored as _, resolve::resolve,
-    resolve::resolve_node, shapes::words,
-};
 
 /// What a listing shows of the tasks that the managers know.
 #[derive(Debug, Default)]

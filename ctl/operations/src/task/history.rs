@@ -43,7 +43,7 @@ impl<Row> History<Row> {
     }
 
     /// The rows in their order. `mark` gets each one that stands below a newer task of its slot.
-    pub fn sorted(self, names: &Names, mut mark: impl FnMut(&mut Row)) -> Vec<Row> {
+    pub(crate) fn sorted(self, names: &Names, mut mark: impl FnMut(&mut Row)) -> Vec<Row> {
         let mut services = Vec::from_iter(self.0);
         services.sort_by_cached_key(|(id, _)| (names.of(id).to_owned(), id.clone()));
         let mut rows = Vec::new();

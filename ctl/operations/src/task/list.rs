@@ -1,10 +1,17 @@
 //! Tasks as a listing shows them, in Docker's columns.
 
 use futures::TryStreamExt as _;
+use skep_ctl_base::{
+    errors::Failure,
+    output::{Column, Format, ListOptions, column, short_id},
+    ports,
+    session::Session,
+};
 use skep_proto::{
     moves::TaskMove,
     swarmkit::{Task, list_tasks_request::Filters, task_spec::Runtime},
 };
+use skep_shapes::{time, words};
 
 use super::{
     filter::TaskFilter,
@@ -12,13 +19,6 @@ use super::{
     names::{Names, name},
     query::brief_pages,
     row::Row,
-};
-use crate::{
-    errors::Failure,
-    output::{Column, Format, ListOptions, column, short_id},
-    service::ports,
-    session::Session,
-    shapes::{time, words},
 };
 
 const COLUMNS: &[Column] = &[

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use skep_proto::swarmkit::{Node, Service, Task};
-
-use crate::{
+use skep_ctl_base::{
     connect::Connection,
     errors::Failure,
     objects::{Selection, Stored},
 };
+use skep_proto::swarmkit::{Node, Service, Task};
 
 /// Names of services and nodes by id.
 #[derive(Clone, Debug, Default)]

@@ -1,16 +1,18 @@
 //! Requests for tasks.
 
-use futures::{StreamExt as _, stream, stream::BoxStream};
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use skep_ctl_base::{
+    connect::{Connection, REPLY_BYTES_MAX},
+    errors::Failure,
+};
 use skep_proto::{
     skep::{ListTaskPagesRequest, lists_client::ListsClient},
     swarmkit::{ListTasksRequest, Task, list_tasks_request::Filters},
 };
 use tonic::{Code, Status};
-
-use crate::{
-    connect::{Connection, REPLY_BYTES_MAX},
-    errors::Failure,
-};
 
 /// Managers take no more values of one filter in a request.
 const FILTER_VALUES_MAX: usize = 1000;
@@ -21,7 +23,7 @@ pub async fn list(connection: &Connection, filters: Filters) -> Result<Vec<Task>
 }
 
 /// As [`list`], in pages and with at least what a table shows. Stock and older managers, and those without a leader, give one page.
-pub async fn brief_pages(
+pub(crate) async fn brief_pages(
     connection: &Connection,
     filters: Filters,
 ) -> Result<BoxStream<'static, Result<Vec<Task>, Failure>>, Failure> {

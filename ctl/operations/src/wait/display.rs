@@ -3,11 +3,11 @@
 
 use std::{collections::HashMap, io::Write as _, time::Duration};
 
+use skep_ctl_base::{console::Stream, errors::one_line};
 use skep_deployer::convergence::{Progress, SlotProgress};
 use skep_proto::swarmkit::TaskState;
+use skep_shapes::words;
 use tokio::time::Instant;
-
-use crate::{console::Stream, errors::one_line, shapes::words};
 
 /// More lines than this are of no use to a person; beyond it only the sum is shown.
 const SLOTS_MAX: usize = 20;

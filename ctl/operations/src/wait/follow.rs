@@ -5,6 +5,11 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use skep_ctl_base::{
+    connect::Connection,
+    errors::Failure,
+    objects::{Selection, Stored as _},
+};
 use skep_deployer::convergence::{Observed, Operation, Progress, assess};
 use skep_proto::swarmkit::{
     ListServiceStatusesRequest, Meta, Node, SelectBy, Service, Task, WatchActionKind, WatchMessage,
@@ -14,12 +19,7 @@ use skep_proto::swarmkit::{
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Code, Status, Streaming};
 
-use crate::{
-    connect::Connection,
-    errors::Failure,
-    objects::{Selection, Stored as _},
-    task,
-};
+use crate::task;
 
 /// Creations, updates and removals, as the bits of one number.
 const EVERY_ACTION: i32 = WatchActionKind::WatchActionCreate as i32

@@ -15,15 +15,16 @@ pub use self::{
 
 use std::time::Duration;
 
+use skep_ctl_base::{connect::Connection, errors::Failure, objects::Stored as _};
 use skep_deployer::convergence::{Convergence, Stability};
+use skep_input::duration::duration;
 use skep_proto::swarmkit::Service;
 use tokio::time::{Instant, sleep_until};
 
 use self::follow::ServiceWatcher;
-use crate::{connect::Connection, duration::duration, errors::Failure, objects::Stored as _};
 
 /// How often the display is brought up to date when nothing happens: it counts seconds.
-pub const TICK: Duration = Duration::from_secs(1);
+pub(crate) const TICK: Duration = Duration::from_secs(1);
 
 /// The options of waiting.
 #[derive(Clone, Debug, clap::Args)]
@@ -136,7 +137,7 @@ impl WaitOptions {
             tokio::select! {
                 changed = watcher.changed() => changed?,
                 () = sleep_until(next) => {}
-                () = crate::console::interrupted() => {
+                () = skep_ctl_base::console::interrupted() => {
                     return Err(unfinished("interrupted; the service may still converge".into()));
                 }
             }

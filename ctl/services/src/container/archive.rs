@@ -8,9 +8,8 @@ use std::{
     path::Path,
 };
 
+use skep_ctl_base::errors::one_line;
 use tar::EntryType;
-
-use crate::errors::one_line;
 
 /// Writes an archive of `source`, which is called `name` in it. Links stay links, and sockets are left out.
 pub fn pack(source: &Path, name: &Path, archive: impl Write) -> io::Result<()> {

@@ -18,6 +18,12 @@ use skep_client::{
     backend::Backend,
     containers::{self, CHUNK_BYTES, FrameSender},
 };
+use skep_ctl_base::{
+    console::Stream,
+    errors::{Failure, one_line},
+    output::bytes,
+    session::Session,
+};
 use skep_proto::skep::{
     ContainerCall, ContainerOperation as Operation, TaskContainer, container_frame::Kind,
 };
@@ -29,12 +35,6 @@ use tokio::{
 use tonic::{Code, Status};
 
 use super::{archive, broken, described, find};
-use crate::{
-    console::Stream,
-    errors::{Failure, one_line},
-    output::bytes,
-    session::Session,
-};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// Pieces of an archive that wait to be unpacked.

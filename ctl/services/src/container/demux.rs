@@ -1,8 +1,7 @@
 //! The output of a command without a terminal: the engine sends both streams in one, each piece behind a header.
 
 use bytes::{Buf as _, Bytes};
-
-use crate::console::Stream;
+use skep_ctl_base::console::Stream;
 
 /// The stream, three zeros, and the length.
 const HEADER_BYTES: usize = 8;

@@ -12,6 +12,12 @@ use skep_client::{
     backend::Backend,
     containers::{self, FrameReceiver},
 };
+use skep_ctl_base::{
+    console::Stream,
+    errors::{Failure, one_line},
+    name_arg::NameArg,
+    session::Session,
+};
 use skep_proto::skep::{
     ContainerCall, ContainerOperation as Operation, ExecOptions, TaskContainer,
 };
@@ -26,12 +32,6 @@ use super::{
     described, find, find_all,
     stdio::{Printer, send_stdin},
     terminal::{self, RawMode},
-};
-use crate::{
-    console::Stream,
-    errors::{Failure, one_line},
-    name_arg::NameArg,
-    session::Session,
 };
 
 /// Tasks in which `--all` runs the command at the same time.

@@ -7,11 +7,11 @@ use std::{
 
 use futures::{StreamExt as _, stream};
 use skep_client::containers;
+use skep_ctl_base::{connect::Connection, errors::Failure, name_arg::NameArg, session::Session};
 use skep_proto::skep::{ContainerCall, ContainerOperation as Operation};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{broken, described, find};
-use crate::{connect::Connection, errors::Failure, name_arg::NameArg, session::Session};
 
 /// Connections at the same time. A manager takes 256 calls on the connection of a remote user, and each needs a lookup too.
 const CONNECTIONS_MAX: usize = 200;

@@ -12,8 +12,9 @@ mod terminal;
 use skep_proto::skep::{ListContainersRequest, TaskContainer, list_containers_request::Subject};
 use tonic::Status;
 
-pub use self::{copy::Copy, exec::Exec, forward::PortForward, state::add_hints};
-use crate::{
+pub(crate) use self::state::add_hints;
+pub use self::{copy::Copy, exec::Exec, forward::PortForward};
+use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
 };

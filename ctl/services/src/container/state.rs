@@ -5,13 +5,13 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde_json::Value;
 use skep_client::containers;
+use skep_ctl_base::{connect::Connection, errors::one_line};
+use skep_ctl_operations::task;
 use skep_proto::{
     skep::{ContainerCall, ContainerOperation, TaskExplanation},
     swarmkit::{Task, TaskState, list_tasks_request::Filters},
 };
 use tonic::{Code, Status};
-
-use crate::{connect::Connection, errors::one_line, task};
 
 /// Tasks whose containers are asked.
 const TASKS_MAX: usize = 10;

@@ -8,10 +8,9 @@ use std::{
 
 use bytes::Bytes;
 use skep_client::containers::{CHUNK_BYTES, FrameSender};
+use skep_ctl_base::{console::Stream, errors::Failure};
 use skep_proto::skep::container_frame::Kind;
 use tokio::{sync::mpsc, task::JoinHandle};
-
-use crate::{console::Stream, errors::Failure};
 
 /// Pieces of output that wait for the thread.
 const QUEUED_MAX: usize = 16;

@@ -1,13 +1,12 @@
 //! `skep service promote` and `abort`.
 
+use skep_ctl_base::{
+    connect::Connection, errors::Failure, name_arg::NameArg, resolve::resolve, session::Session,
+};
+use skep_ctl_operations::wait::{Operation, WaitOptions};
 use skep_proto::{
     skep::{AbortCanariesRequest, CanarySelector, PromoteCanariesRequest, canary_selector::Target},
     swarmkit::Service,
-};
-
-use super::wait::{Operation, WaitOptions};
-use crate::{
-    connect::Connection, errors::Failure, name_arg::NameArg, resolve::resolve, session::Session,
 };
 
 /// Continue a canary update with its next step, or with all tasks
@@ -37,7 +36,7 @@ pub struct Abort {
 
 impl Promote {
     /// Prints the service as it was named, and waits until the next step holds or the update is complete.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let service: Service = resolve(&session.connection, &self.service).await?;
         promote(
             &session.connection,
@@ -53,7 +52,7 @@ impl Promote {
 
 impl Abort {
     /// Prints the service as it was named, and waits until all tasks have the stable spec.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let service: Service = resolve(&session.connection, &self.service).await?;
         abort(&session.connection, Target::ServiceId(service.id.clone()), &self.service).await?;
         session.output.line(&self.service)?;

@@ -1,16 +1,18 @@
 //! `skep service create`.
 
+use skep_ctl_base::{connect::Connection, errors::Failure, objects::Stored as _, session::Session};
+use skep_ctl_operations::{
+    dry_run,
+    wait::{Operation, WaitOptions},
+};
 use skep_proto::swarmkit::{Annotations, CreateServiceRequest, EndpointSpec, Service, ServiceSpec};
 
 use super::{
-    dry_run,
     lists::{CreateLists, ListChanges, Resolved},
     options::{Mode, Options, container_of, of_kind},
     registry::{RegistryOptions, resolve_images},
-    wait::{Operation, WaitOptions},
     warnings,
 };
-use crate::{connect::Connection, errors::Failure, objects::Stored as _, session::Session};
 
 /// Create a service
 #[derive(Debug, clap::Args)]
@@ -47,7 +49,7 @@ pub struct Create {
 
 impl Create {
     /// Creates the service, prints its id, and waits until it has converged.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let spec = self.spec(&session.connection).await?;
         let name = spec.annotations.as_ref().map(|a| a.name.clone()).unwrap_or_default();
         if self.dry_run.is_asked() {

@@ -3,23 +3,21 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use skep_proto::skep::{
-    ExplainRequest, ExplainResponse, FilterRejection, PlacementExplanation, TaskExplanation,
-    explain_request,
-};
-
-use super::{Subject, subject};
-use crate::{
+use skep_ctl_base::{
     errors::{Failure, one_line},
     fields::FieldsError,
     name_arg::NameArg,
     output::Format,
     session::Session,
-    shapes::{time, words},
 };
+use skep_ctl_operations::placement::{NODES_SHOWN, placement_lines};
+use skep_proto::skep::{
+    ExplainRequest, ExplainResponse, FilterRejection, PlacementExplanation, TaskExplanation,
+    explain_request,
+};
+use skep_shapes::{time, words};
 
-/// How many nodes are named under a filter; --verbose names all that the managers tell of.
-const NODES_SHOWN: usize = 5;
+use super::{Subject, subject};
 
 /// Explain why tasks run where they do, or why they do not run
 #[derive(Debug, clap::Args)]
@@ -37,7 +35,7 @@ pub struct Explain {
 
 impl Explain {
     /// Prints the explanation.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let subject = match subject(&session.connection, &self.subject).await? {
             Subject::Service(service) => explain_request::Subject::ServiceId(service.id),
             Subject::Task(task) => explain_request::Subject::TaskId(task.id),
@@ -135,41 +133,6 @@ fn task_lines(
     lines
 }
 
-fn placement_lines(
-    placement: &PlacementExplanation,
-    tasks: &[String],
-    nodes_shown: usize,
-) -> Vec<String> {
-    let PlacementExplanation { nodes_total, nodes_suitable, rejections, hints, .. } = placement;
-    let tasks = match tasks {
-        [first, _, .., last] if tasks.len() > 3 => format!("{first} to {last}"),
-        tasks => tasks.join(", "),
-    };
-    let mut lines = vec![format!("{tasks}: {nodes_suitable} of {nodes_total} nodes are suitable")];
-    for FilterRejection { filter, nodes_total, nodes_only, nodes, hint } in rejections {
-        let alone = match nodes_only {
-            0 => String::new(),
-            only => format!(" ({only} by this filter only)"),
-        };
-        let nodes_word = if *nodes_total == 1 { "node" } else { "nodes" };
-        lines.push(format!("  {filter} rejects {nodes_total} {nodes_word}{alone}"));
-        for node in nodes.iter().take(nodes_shown) {
-            let host = if node.hostname.is_empty() { &node.node_id } else { &node.hostname };
-            lines.push(format!("    {}: {}", one_line(host), one_line(&node.detail)));
-        }
-        let shown = nodes.len().min(nodes_shown);
-        let left = usize::try_from(*nodes_total).unwrap_or(usize::MAX).saturating_sub(shown);
-        if left > 0 {
-            lines.push(format!("    … and {left} more nodes"));
-        }
-        if !hint.is_empty() && !hints.contains(hint) {
-            lines.push(format!("    hint: {}", one_line(hint)));
-        }
-    }
-    lines.extend(hints.iter().map(|hint| format!("  hint: {}", one_line(hint))));
-    lines
-}
-
 /// The explanation in the shape of inspected objects.
 fn value(explained: &ExplainResponse) -> Value {
     let task = |task: &TaskExplanation| {
@@ -222,9 +185,4 @@ pub fn placement_value(placement: &PlacementExplanation) -> Value {
         "Rejections": placement.rejections.iter().map(rejection).collect::<Vec<_>>(),
         "Hints": placement.hints,
     })
-}
-
-/// Why the new tasks of a plan find no node, as text.
-pub fn waiting_lines(placement: &PlacementExplanation) -> Vec<String> {
-    placement_lines(placement, &["pending tasks".to_owned()], NODES_SHOWN)
 }

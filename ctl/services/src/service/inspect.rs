@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use skep_proto::swarmkit::{Network, Service};
-
-use super::pretty;
-use crate::{
+use skep_ctl_base::{
     errors::Failure,
     objects::{Selection, Stored as _},
     resolve::resolve,
     session::Session,
     stored,
 };
+use skep_proto::swarmkit::{Network, Service};
+
+use super::pretty;
 
 /// Show details of services
 #[derive(Debug, clap::Args)]
@@ -25,7 +25,7 @@ pub struct Inspection {
 
 impl Inspection {
     /// Prints the named services. What is found is printed also when others are not.
-    pub async fn run(self, session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
         if self.pretty {
             return pretty(&self.inspect.names, session).await;
         }

@@ -2,24 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
-use skep_proto::swarmkit::{
-    ListServiceStatusesRequest, Service, list_service_statuses_response::ServiceStatus,
-    list_tasks_request::Filters, port_config::PublishMode, service_spec::Mode, task_spec::Runtime,
-};
-
-use super::ports;
-use crate::{
+use serde_json::Value;
+use skep_ctl_base::{
     errors::Failure,
     name_arg::NameArg,
     objects::Stored as _,
-    output::{Column, Format, ListOptions, column, short_id},
+    output::{Format, ListOptions, short_id},
     resolve::resolve,
     session::Session,
-    shapes, stored,
-    stored::Shown,
-    task::{self, Listing, without_digest},
+    stored::{self, Shown as _},
 };
+use skep_ctl_operations::task::{self, Listing, without_digest};
+use skep_proto::swarmkit::{
+    ListServiceStatusesRequest, Service, list_service_statuses_response::ServiceStatus,
+    list_tasks_request::Filters, service_spec::Mode,
+};
+use skep_shapes as shapes;
 
 /// List services
 #[derive(Debug, clap::Args)]
@@ -48,12 +46,12 @@ pub struct Tasks {
 
 impl List {
     /// Prints a row for each service, with how many of its tasks run.
-    pub async fn run(self, session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
         self.run_for(session, BTreeMap::new()).await
     }
 
     /// As [`List::run`], for the services with these labels.
-    pub async fn run_for(
+    pub(crate) async fn run_for(
         self,
         mut session: Session,
         labels: BTreeMap<String, String>,
@@ -104,7 +102,7 @@ impl List {
 
 impl Tasks {
     /// Prints a row for each task of the services. One that does not exist does not keep the others.
-    pub async fn run(self, session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
         let mut filters = Filters::default();
         let mut failures = Vec::new();
         for given in &self.services {
@@ -141,41 +139,5 @@ fn running(service: &Service, statuses: &[ServiceStatus]) -> String {
             format!("{} ({}/{all} completed)", of(status.desired_tasks), status.completed_tasks)
         }
         _ => of(status.desired_tasks),
-    }
-}
-
-impl Shown for Service {
-    const COLUMNS: &'static [Column] = &[
-        column("ID", "ID"),
-        column("Name", "NAME"),
-        column("Mode", "MODE"),
-        column("Replicas", "REPLICAS"),
-        column("Image", "IMAGE"),
-        column("Ports", "PORTS"),
-    ];
-
-    fn row(&self) -> Value {
-        let spec = self.spec.clone().unwrap_or_default();
-        let image = match spec.task.as_deref().and_then(|t| t.runtime.clone()) {
-            Some(Runtime::Container(container)) => container.image,
-            _ => String::new(),
-        };
-        // What the managers chose, once they have, else what was asked for.
-        let chosen = self.endpoint.as_ref().map(|e| e.ports.clone()).filter(|p| !p.is_empty());
-        let ports = chosen.or(spec.endpoint.map(|e| e.ports)).unwrap_or_default();
-        // Where a port is published on the tasks' own nodes, the tasks show it.
-        let ports = ports.iter().filter(|port| port.publish_mode() == PublishMode::Ingress);
-        json!({
-            "ID": self.id,
-            "Name": self.name(),
-            "Mode": shapes::words::mode(spec.mode.as_ref()),
-            "Replicas": "",
-            "Image": image,
-            "Ports": ports::shown(ports),
-        })
-    }
-
-    fn inspected(&self) -> Value {
-        shapes::inspect::service(self)
     }
 }

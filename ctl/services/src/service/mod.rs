@@ -1,41 +1,35 @@
 //! `skep service`.
 //!
-//! `options` and `lists` turn a command line into a spec, `change` sends it to the managers, `wait` waits until the
-//! service has converged.
+//! `options` and `lists` turn a command line into a spec, and the crate `skep-ctl-operations`
+//! sends it to the managers and waits until the service has converged.
 
-pub mod canary;
-pub mod change;
-pub mod create;
-pub mod diff;
-pub mod dry_run;
+pub(crate) mod canary;
+mod create;
 mod explain;
 mod inspect;
-pub mod list;
+pub(crate) mod list;
 mod lists;
-pub mod logs;
+mod logs;
 mod options;
 mod parse;
-pub mod plan;
-pub mod ports;
+mod ports;
 mod pretty;
 mod rebalance;
-pub mod registry;
+pub(crate) mod registry;
 mod release;
 mod revisions;
 mod runs;
 #[cfg(test)]
 mod spellings;
 mod update;
-pub mod wait;
 mod warnings;
 
 use clap::Subcommand;
-pub use skep_input::quantities;
-use skep_proto::swarmkit::{Service, Task};
-
-use crate::{
-    connect::Connection, errors::Failure, resolve::resolve, session::Session, stored, task,
+use skep_ctl_base::{
+    connect::Connection, errors::Failure, resolve::resolve, session::Session, stored,
 };
+use skep_ctl_operations::task;
+use skep_proto::swarmkit::{Service, Task};
 
 /// The commands of `skep service`.
 #[derive(Debug, Subcommand)]

@@ -7,7 +7,6 @@ use skep_proto::swarmkit::{
 use skep_stack::port::{self, number, protocol};
 
 use super::parse::key_values;
-use crate::shapes;
 
 /// The ports that one text publishes: several where it names a range.
 #[derive(Clone, Debug, PartialEq)]
@@ -43,27 +42,6 @@ pub fn key(text: &str) -> Result<PortKey, String> {
         .filter(|_| text.to_ascii_lowercase().contains("mode="))
         .map(PortConfig::publish_mode);
     Ok(PortKey { ports: ports.iter().map(|p| (p.target_port, p.protocol())).collect(), mode })
-}
-
-/// Ports as a listing shows them, those in a row as a range: `*:8080-8082->80-82/tcp`.
-pub fn shown<'p>(ports: impl IntoIterator<Item = &'p PortConfig>) -> String {
-    let mut ports: Vec<&PortConfig> = ports.into_iter().collect();
-    ports.sort_by_key(|p| (p.protocol, p.published_port, p.target_port));
-    let follows = |a: &&PortConfig, b: &&PortConfig| {
-        let next = (a.protocol, a.published_port + 1, a.target_port + 1);
-        next == (b.protocol, b.published_port, b.target_port) && a.published_port != 0
-    };
-    let range = |first: u32, last: u32| match first == last {
-        true => first.to_string(),
-        false => format!("{first}-{last}"),
-    };
-    let run = |run: &[&PortConfig]| {
-        let (first, last) = (run[0], run[run.len() - 1]);
-        let published = range(first.published_port, last.published_port);
-        let targets = range(first.target_port, last.target_port);
-        format!("*:{published}->{targets}/{}", shapes::words::protocol(first.protocol()))
-    };
-    ports.chunk_by(follows).map(run).collect::<Vec<_>>().join(", ")
 }
 
 fn short(text: &str) -> Result<Published, String> {
@@ -108,6 +86,8 @@ fn long(text: &str) -> Result<PortConfig, String> {
 
 #[cfg(test)]
 mod tests {
+    use skep_ctl_base::ports::shown;
+
     use super::*;
 
     fn all_shown(text: &str) -> Result<String, String> {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use skep_ctl_base::{errors::one_line, page::Page};
+use skep_input::{duration::duration_text, quantities};
 use skep_proto::{
     prost_types,
     swarmkit::{
@@ -10,14 +12,7 @@ use skep_proto::{
         service_spec::Mode, task_spec::Runtime, update_status::UpdateState,
     },
 };
-
-use super::quantities;
-use crate::{
-    duration::duration_text,
-    errors::one_line,
-    page::Page,
-    shapes::{time, words},
-};
+use skep_shapes::{time, words};
 
 /// The service; `networks` gives the names of networks by id.
 pub fn lines(service: &Service, networks: &BTreeMap<String, String>) -> Vec<String> {

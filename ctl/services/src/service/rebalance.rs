@@ -3,6 +3,14 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use skep_ctl_base::{
+    errors::{Failure, one_line},
+    name_arg::NameArg,
+    output::{Column, column},
+    resolve::resolve,
+    session::Session,
+};
+use skep_ctl_operations::{moves::MoveProgress, wait::WaitOptions};
 use skep_diagnosis::finding::counted;
 use skep_proto::{
     skep::{
@@ -11,16 +19,6 @@ use skep_proto::{
     swarmkit::Service,
 };
 use tokio::time::Instant;
-
-use super::wait::WaitOptions;
-use crate::{
-    errors::{Failure, one_line},
-    moves::MoveProgress,
-    name_arg::NameArg,
-    output::{Column, column},
-    resolve::resolve,
-    session::Session,
-};
 
 const COLUMNS: &[Column] = &[column("Task", "TASK"), column("From", "FROM"), column("To", "TO")];
 
@@ -48,7 +46,7 @@ pub struct Rebalance {
 
 impl Rebalance {
     /// Prints the moves, and waits until they are made.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let mut service_ids = Vec::new();
         for given in &self.services {
             service_ids.push(resolve::<Service>(&session.connection, given).await?.id);
@@ -93,7 +91,7 @@ impl Rebalance {
         loop {
             let mut listing = tokio::select! {
                 listing = progress.next() => listing?,
-                () = crate::console::interrupted() => {
+                () = skep_ctl_base::console::interrupted() => {
                     return Err(Failure::Paused("interrupted; the tasks still move; to stop that, run 'skep service rebalance --cancel'".into()));
                 }
             };

@@ -9,8 +9,9 @@ use skep_proto::swarmkit::{ContainerSpec, ServiceSpec, TaskSpec, task_spec::Runt
 use skep_shapes::image::ImageReference;
 
 pub use self::login::Credentials;
+use skep_ctl_base::errors::Failure;
+
 use self::lookup::{Lookup, Pinned, look_up};
-use crate::errors::Failure;
 
 /// The variable that turns lookups off, with the value `never`.
 const RESOLVE_VARIABLE: &str = "SKEP_RESOLVE_IMAGE";
@@ -28,7 +29,7 @@ pub struct RegistryOptions {
 
 impl RegistryOptions {
     /// Writes the credentials for the container's image into its spec, if they are asked for.
-    pub fn apply(&self, container: &mut ContainerSpec) -> Result<(), Failure> {
+    pub(crate) fn apply(&self, container: &mut ContainerSpec) -> Result<(), Failure> {
         if !self.with_registry_auth {
             return Ok(());
         }
@@ -37,7 +38,7 @@ impl RegistryOptions {
     }
 
     /// Whether the image is looked up.
-    pub fn is_resolving(&self) -> bool {
+    pub(crate) fn is_resolving(&self) -> bool {
         !self.no_resolve_image && is_resolving_by_default()
     }
 }

@@ -1,14 +1,13 @@
 //! `skep service release`.
 
-use skep_proto::{skep::ReleaseSlotsRequest, swarmkit::Service};
-
-use crate::{
+use skep_ctl_base::{
     errors::{Failure, one_line},
     name_arg::NameArg,
     objects::Stored as _,
     resolve::{named, resolve_node},
     session::Session,
 };
+use skep_proto::{skep::ReleaseSlotsRequest, swarmkit::Service};
 
 /// Let sticky slots start on another node, without their data
 ///
@@ -29,7 +28,7 @@ pub struct Release {
 
 impl Release {
     /// Prints a line for each slot.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let Session { connection, output } = &mut session;
         let split = self
             .slots

@@ -3,18 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use skep_deployer::references::container;
-use skep_diagnosis::finding::shortened;
-use skep_proto::{
-    skep::{ListRevisionsRequest, RestoreRevisionRequest, ServiceRevision},
-    swarmkit::{Service, ServiceSpec},
-};
-
-use super::{
-    diff::{Difference, differences},
-    dry_run,
-};
-use crate::{
+use skep_ctl_base::{
     connect::Connection,
     errors::Failure,
     name_arg::NameArg,
@@ -22,9 +11,19 @@ use crate::{
     output::{Column, Format, ListOptions, column, without_empty_last},
     resolve::resolve,
     session::Session,
-    shapes::{self, time},
+};
+use skep_ctl_operations::{
+    diff::{Difference, differences},
+    dry_run,
     task::without_digest,
 };
+use skep_deployer::references::container;
+use skep_diagnosis::finding::shortened;
+use skep_proto::{
+    skep::{ListRevisionsRequest, RestoreRevisionRequest, ServiceRevision},
+    swarmkit::{Service, ServiceSpec},
+};
+use skep_shapes::{self as shapes, time};
 
 const COLUMNS: &[Column] = &[
     column("ID", "REVISION"),
@@ -60,7 +59,7 @@ pub struct Diff {
 
 impl History {
     /// Prints a row for each revision, the newest first.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let service: Service = resolve(&session.connection, &self.service).await?;
         let revisions = list(&session.connection, &service).await?;
         let is_table = self.options.format == Format::Table;
@@ -112,7 +111,7 @@ fn compared(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Difference> {
 
 impl Diff {
     /// Prints a line for each field that differs.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let service: Service = resolve(&session.connection, &self.service).await?;
         let revisions = list(&session.connection, &service).await?;
         let number = |at: usize| revisions.get(at).map(|revision| revision.number);

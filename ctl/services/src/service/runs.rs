@@ -3,27 +3,28 @@
 use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
-use skep_proto::{
-    prost_types::Timestamp,
-    skep::{JobRun, JobRunState, ListRunsRequest, StartRunRequest},
-    swarmkit::{Service, list_tasks_request::Filters},
-};
-use tokio::time::{Instant, sleep};
-use tonic::{Code, Status};
-
-use super::wait::{SILENCE_MAX, WaitOptions, is_passing};
-use crate::{
+use skep_ctl_base::{
     connect::Connection,
-    duration::duration_text,
     errors::{Failure, one_line},
     name_arg::NameArg,
     objects::Stored as _,
     output::{Column, ListOptions, column},
     resolve::resolve,
     session::Session,
-    shapes::time,
-    task,
 };
+use skep_ctl_operations::{
+    task,
+    wait::{SILENCE_MAX, WaitOptions, is_passing},
+};
+use skep_input::duration::duration_text;
+use skep_proto::{
+    prost_types::Timestamp,
+    skep::{JobRun, JobRunState, ListRunsRequest, StartRunRequest},
+    swarmkit::{Service, list_tasks_request::Filters},
+};
+use skep_shapes::time;
+use tokio::time::{Instant, sleep};
+use tonic::{Code, Status};
 
 const COLUMNS: &[Column] = &[
     column("ID", "RUN"),
@@ -61,7 +62,7 @@ pub struct Runs {
 
 impl Run {
     /// Prints the number of the run, and waits until it has ended.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let Session { connection, output } = &mut session;
         let service: Service = resolve(connection, &self.service).await?;
         let name = service.name();
@@ -79,7 +80,7 @@ impl Run {
                 let (what, limit) = (format!("run {number} of {name} did not end"), self.wait.limit().unwrap_or_default());
                 return Err(Failure::NotConverged { what, limit, hint: format!("it continues, {see}") });
             }
-            () = crate::console::interrupted() => {
+            () = skep_ctl_base::console::interrupted() => {
                 return Err(Failure::Paused(format!("interrupted; run {number} continues, {see}")));
             }
         };
@@ -134,7 +135,7 @@ async fn ended(
 
 impl Runs {
     /// Prints a row for each run, the newest first.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let service: Service = resolve(&session.connection, &self.service).await?;
         let runs = list(&session.connection, &service).await;
         let mut runs =

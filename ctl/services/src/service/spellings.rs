@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use clap::Parser;
 use serde_json::{Value, json};
 use skep_proto::swarmkit::ServiceSpec;
+use skep_shapes as shapes;
 
 use super::{
     create::Create,
     lists::{Object, Objects, Resolved},
     update::Update,
 };
-use crate::shapes;
 
 /// What managers do anyway where a spec says nothing; the stock command line writes some of it down.
 const DEFAULTS: &str = r#"{

@@ -1,20 +1,21 @@
 //! `skep service update`, `scale` and `rollback`.
 
+use skep_ctl_base::{
+    connect::Connection, errors::Failure, name_arg::NameArg, resolve::resolve, session::Session,
+    stored,
+};
+use skep_ctl_operations::{
+    change::{change, roll_back},
+    dry_run::{self, DryRun},
+    wait::{Operation, WaitOptions},
+};
 use skep_proto::swarmkit::{Service, ServiceSpec, service_spec::Mode};
 
 use super::{
-    change::{change, roll_back},
-    dry_run::{self, DryRun},
     lists::{ListChanges, Resolved, UpdateLists},
     options::{CommandLine, Options, command_line, container_of},
     registry::{NewImage, RegistryOptions},
-    revisions,
-    wait::{Operation, WaitOptions},
-    warnings,
-};
-use crate::{
-    connect::Connection, errors::Failure, name_arg::NameArg, resolve::resolve, session::Session,
-    stored,
+    revisions, warnings,
 };
 
 /// Update a service
@@ -85,7 +86,7 @@ pub struct RollBack {
 
 impl Update {
     /// Changes the service, prints it as it was named, and waits until it has converged.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let connection = session.connection.clone();
         if self.rollback {
             let service: Service = resolve(&connection, &self.service).await?;
@@ -167,7 +168,7 @@ impl Update {
 
 impl Scale {
     /// Sets the number of tasks of each service, then waits for one after the other.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let mut scaled = Vec::new();
         let mut failures = Vec::new();
         for (name, replicas) in &self.targets {
@@ -194,7 +195,7 @@ impl Scale {
 
 impl RollBack {
     /// Brings the previous spec back, prints the service as it was named, and waits until it has converged.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         if let Some(number) = self.to {
             let service: Service = resolve(&session.connection, &self.service).await?;
             if self.dry_run.is_asked() {

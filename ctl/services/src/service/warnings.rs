@@ -1,13 +1,12 @@
 //! Warnings about a spec that was sent.
 
+use skep_ctl_base::{connect::Connection, errors::one_line, objects::Stored as _};
 use skep_objects::{labels, sticky, warnings::of_spec};
 use skep_proto::{
     skep::ListRunsRequest,
     swarmkit::{Service, ServiceSpec, service_spec::Mode},
 };
 use tonic::Code;
-
-use crate::{connect::Connection, errors::one_line, objects::Stored as _};
 
 /// Prints what the spec of the service probably does not mean, and the labels that the leader ignores.
 pub async fn print(connection: &Connection, service: &Service) {

@@ -1,5 +1,12 @@
 //! `skep stack promote` and `abort`: the canaries of all services of a stack, together.
 
+use skep_ctl_base::{
+    errors::{Failure, one_line},
+    name_arg::NameArg,
+    objects::Stored as _,
+    session::Session,
+};
+use skep_ctl_operations::wait::{Operation, WaitOptions};
 use skep_deployer::history::{History, Record};
 use skep_proto::{
     skep::{DeploymentRequest, canary_selector::Target, deployment_request::Source},
@@ -7,16 +14,7 @@ use skep_proto::{
 };
 
 use super::{deployments, fallback, follow::follow};
-use crate::{
-    errors::{Failure, one_line},
-    name_arg::NameArg,
-    objects::Stored as _,
-    service::{
-        canary::{abort, promote},
-        wait::{Operation, WaitOptions},
-    },
-    session::Session,
-};
+use crate::service::canary::{abort, promote};
 
 /// Promote the canaries of all services of a stack, or none if any has not passed
 #[derive(Debug, clap::Args)]
@@ -47,7 +45,7 @@ pub struct Abort {
 
 impl Promote {
     /// Prints a line for each service, and waits until the next step holds or the deployment has ended.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let records = records(&session, &self.stack).await?;
         let is_incomplete = records
             .first()
@@ -70,7 +68,8 @@ impl Promote {
         // The deployment may have more services, which have waited for these.
         let mut holds = false;
         for service in &services {
-            let now: Service = crate::resolve::resolve(&session.connection, &service.id).await?;
+            let now: Service =
+                skep_ctl_base::resolve::resolve(&session.connection, &service.id).await?;
             holds |= skep_proto::canary::step_message(&now).is_some();
         }
         match running.filter(|_| !holds && !self.wait.is_detached()) {
@@ -84,7 +83,7 @@ impl Promote {
 
 impl Abort {
     /// Prints a line for each service, and waits until the stack is as it was before.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let records = records(&session, &self.stack).await?;
         let services =
             abort(&session.connection, Target::Stack(self.stack.clone()), &self.stack).await?;

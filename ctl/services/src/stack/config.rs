@@ -1,7 +1,8 @@
 //! `skep stack config`.
 
+use skep_ctl_base::{errors::Failure, output::Output};
+
 use super::files::Files;
-use crate::{errors::Failure, output::Output};
 
 /// Print the merged Compose file, with variables filled in
 #[derive(Debug, clap::Args)]

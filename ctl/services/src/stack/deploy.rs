@@ -1,5 +1,10 @@
 //! `skep stack deploy`.
 
+use skep_ctl_base::{
+    errors::{Failure, one_line},
+    name_arg::NameArg,
+    session::Session,
+};
 use skep_objects::warnings::of_spec;
 use skep_proto::skep::{
     DependencyCondition, DeploymentRequest, ServiceDependency, StackFile, StackService,
@@ -11,11 +16,6 @@ use super::{
     files::{Files, invalid},
     follow::RolloutOptions,
     images::{self, ResolveImage},
-};
-use crate::{
-    errors::{Failure, one_line},
-    name_arg::NameArg,
-    session::Session,
 };
 
 /// Create or update a stack from a Compose file
@@ -47,7 +47,7 @@ pub struct Deploy {
 
 impl Deploy {
     /// Deploys the stack, or shows what would change.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let is_strict = self.files.strict;
         let project = self.files.read()?;
         if let Some(profile) = project.unused_profiles().first().filter(|_| self.prune) {

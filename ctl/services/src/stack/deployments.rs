@@ -5,6 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+};
+use skep_ctl_operations::{cluster::cluster, wait::SILENCE_MAX};
 use skep_proto::skep::{
     CancelDeploymentsRequest, ClearDeploymentsRequest, Deployment, DeploymentPlan,
     DeploymentRequest, DeploymentRequestPart, WaitDeploymentRequest,
@@ -13,12 +18,6 @@ use tokio::time::{Instant, sleep};
 use tonic::{Code, Request, Response, Status};
 
 use super::fallback::{self, Fallback};
-use crate::{
-    cluster::cluster,
-    connect::Connection,
-    errors::{Failure, one_line},
-    service::wait::SILENCE_MAX,
-};
 
 /// The size of the parts of a request.
 const PART_BYTES: usize = 1 << 20;

@@ -2,9 +2,8 @@
 
 use std::path::PathBuf;
 
+use skep_ctl_base::errors::{Failure, one_line};
 use skep_stack::{Project, Source, load};
-
-use crate::errors::{Failure, one_line};
 
 const HEADING: &str = "Compose file";
 
@@ -36,7 +35,7 @@ pub struct Files {
 
 impl Files {
     /// Reads the files. Says which fields a swarm ignores.
-    pub fn read(self) -> Result<Project, Failure> {
+    pub(crate) fn read(self) -> Result<Project, Failure> {
         let source = Source {
             files: self.files,
             env: std::env::vars_os()

@@ -2,17 +2,31 @@
 
 use std::time::Duration;
 
+use skep_ctl_base::{
+    connect::Connection,
+    console::interrupted,
+    errors::{Failure, one_line},
+    input::wire_duration,
+    output::Output,
+    resolve::resolve,
+    session::Session,
+};
+use skep_ctl_operations::{
+    dry_run::DryRun,
+    wait::{Display, WaitOptions},
+};
 use skep_deployer::{
     content::listed,
     convergence::{Progress, SlotProgress},
     describe,
     history::{History, is_unfinished},
 };
-use skep_proto::skep::{
-    ChangeAction, Deployment, DeploymentPlan, DeploymentRequest, DeploymentState, ServiceChange,
-};
+use skep_input::duration::duration;
 use skep_proto::{
     canary::{WAITING_MESSAGE, step_message},
+    skep::{
+        ChangeAction, Deployment, DeploymentPlan, DeploymentRequest, DeploymentState, ServiceChange,
+    },
     swarmkit::Service,
 };
 use tokio::time::{Instant, sleep_until};
@@ -20,20 +34,6 @@ use tokio::time::{Instant, sleep_until};
 use super::{
     deployments::{self, Follower},
     fallback, show,
-};
-use crate::{
-    connect::Connection,
-    console::interrupted,
-    duration::duration,
-    errors::{Failure, one_line},
-    input::wire_duration,
-    output::Output,
-    resolve::resolve,
-    service::{
-        dry_run::DryRun,
-        wait::{Display, WaitOptions},
-    },
-    session::Session,
 };
 
 /// The options of commands that start a deployment.
@@ -50,7 +50,7 @@ pub struct RolloutOptions {
 
 impl RolloutOptions {
     /// Shows what a request would change, or submits it and waits.
-    pub async fn run(
+    pub(crate) async fn run(
         &self,
         session: &mut Session,
         mut request: DeploymentRequest,

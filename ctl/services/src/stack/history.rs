@@ -1,17 +1,17 @@
 //! `skep stack history`.
 
 use serde_json::{Value, json};
-use skep_deployer::history::{self, state_word};
-use skep_proto::skep::Deployment;
-
-use super::{deployments, fallback};
-use crate::{
+use skep_ctl_base::{
     errors::Failure,
     name_arg::NameArg,
     output::{Column, ListOptions, column, without_empty_last},
     session::Session,
-    shapes::time,
 };
+use skep_deployer::history::{self, state_word};
+use skep_proto::skep::Deployment;
+use skep_shapes::time;
+
+use super::{deployments, fallback};
 
 const COLUMNS: &[Column] = &[
     column("ID", "DEPLOYMENT"),
@@ -38,7 +38,7 @@ pub struct History {
 
 impl History {
     /// Prints a row for each deployment, the newest first.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         if self.clear {
             return deployments::clear(&session.connection, &self.stack).await;
         }

@@ -3,16 +3,13 @@
 use std::collections::{BTreeSet, HashMap};
 
 use clap::ValueEnum;
+use skep_ctl_base::{connect::Connection, errors::Failure};
 use skep_deployer::{content::name, references::container};
 use skep_proto::swarmkit::{Platform, ServiceSpec};
 use skep_stack::Objects;
 
 use super::list::services;
-use crate::{
-    connect::Connection,
-    errors::Failure,
-    service::registry::{Credentials, image_of, is_resolving_by_default, resolve_images},
-};
+use crate::service::registry::{Credentials, image_of, is_resolving_by_default, resolve_images};
 
 /// The image of a service as its file has it. Docker's clients set the same label.
 const IMAGE_LABEL: &str = "com.docker.stack.image";

@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use skep_deployer::names::STACK_LABEL;
-use skep_proto::swarmkit::{Service, list_tasks_request::Filters};
-
-use crate::{
+use skep_ctl_base::{
     connect::Connection,
     errors::Failure,
     name_arg::NameArg,
     objects::{Selection, Stored as _},
     output::{Column, ListOptions, column},
-    service,
     session::Session,
-    task,
 };
+use skep_ctl_operations::task;
+use skep_deployer::names::STACK_LABEL;
+use skep_proto::swarmkit::{Service, list_tasks_request::Filters};
+
+use crate::service;
 
 const COLUMNS: &[Column] = &[column("Name", "NAME"), column("Services", "SERVICES")];
 
@@ -54,7 +54,7 @@ pub struct Tasks {
 
 impl List {
     /// Prints a row for each stack, with the number of its services.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let services = Service::list(&session.connection, Selection::default()).await;
         let services = services.map_err(Failure::call("list services"))?;
         let is_asked = |name: &str| {
@@ -71,7 +71,7 @@ impl List {
 
 impl Services {
     /// Prints a row for each service of the stack.
-    pub async fn run(self, session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
         stack_services(&session, &self.stack).await?;
         self.list.run_for(session, of_stack(&self.stack).labels).await
     }
@@ -79,7 +79,7 @@ impl Services {
 
 impl Tasks {
     /// Prints a row for each task of the stack.
-    pub async fn run(self, session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
         let services = stack_services(&session, &self.stack).await?;
         let service_ids = services.into_iter().map(|service| service.id).collect();
         task::print(Filters { service_ids, ..Filters::default() }, self.listing, session).await

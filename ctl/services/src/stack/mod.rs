@@ -8,14 +8,12 @@ mod canary;
 mod config;
 mod deploy;
 mod deployments;
-mod directory;
 mod fallback;
 mod files;
 mod follow;
 mod history;
 mod images;
 mod list;
-pub mod payloads;
 mod policy;
 mod remove;
 mod rollback;
@@ -24,10 +22,9 @@ mod status;
 
 use clap::Subcommand;
 
-pub use directory::{directory, ids};
 pub use list::services_by_stack;
 
-use crate::{errors::Failure, session::Session};
+use skep_ctl_base::{errors::Failure, session::Session};
 
 /// The commands of `skep stack`.
 #[derive(Debug, Subcommand)]

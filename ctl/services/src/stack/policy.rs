@@ -1,8 +1,7 @@
 //! `skep stack allow` and `disallow`.
 
+use skep_ctl_base::{errors::Failure, name_arg::NameArg, session::Session};
 use skep_proto::skep::{GetPolicyRequest, UpdatePolicyRequest};
-
-use crate::{errors::Failure, name_arg::NameArg, session::Session};
 
 /// Let the deployers of a stack use more than the defaults, or list what they may
 ///
@@ -34,7 +33,7 @@ pub struct Disallow {
 }
 
 impl Allow {
-    pub async fn run(self, session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
         update(
             session,
             UpdatePolicyRequest { stack: self.stack, add: self.exceptions, remove: Vec::new() },
@@ -44,7 +43,7 @@ impl Allow {
 }
 
 impl Disallow {
-    pub async fn run(self, session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
         update(
             session,
             UpdatePolicyRequest { stack: self.stack, add: Vec::new(), remove: self.exceptions },

@@ -2,30 +2,29 @@
 
 use std::time::Duration;
 
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+    name_arg::NameArg,
+    objects::{Selection, Stored},
+    remote,
+    session::Session,
+    stored::all_done,
+};
+use skep_ctl_operations::{payloads, task};
 use skep_deployer::{history::is_copy, payload::Kind};
+use skep_input::duration::duration;
 use skep_proto::{
     roles::Permission,
     swarmkit::{Network, Node, Service, Task, list_tasks_request::Filters},
 };
+use skep_shapes::words;
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
 use super::{
     deployments,
     list::{of_stack, services},
-    payloads,
-};
-use crate::{
-    connect::Connection,
-    duration::duration,
-    errors::{Failure, one_line},
-    name_arg::NameArg,
-    objects::{Selection, Stored},
-    remote,
-    session::Session,
-    shapes::words,
-    stored::all_done,
-    task,
 };
 
 /// Pause before the managers are asked again whether something is still used.
@@ -51,7 +50,7 @@ pub struct Remove {
 
 impl Remove {
     /// Removes the stacks. One that fails does not keep the others.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let mut failures = Vec::new();
         for stack in &self.stacks {
             if let Err(failure) = self.remove(&mut session, stack).await {

@@ -1,9 +1,9 @@
 //! `skep stack rollback` and `diff`: return to an earlier deployment, or see what that would change.
 
+use skep_ctl_base::{errors::Failure, name_arg::NameArg, session::Session};
 use skep_proto::skep::{DeploymentRequest, deployment_request::Source};
 
 use super::{deployments, follow::RolloutOptions, show};
-use crate::{errors::Failure, name_arg::NameArg, session::Session};
 
 /// Roll a stack back to an earlier deployment: all services, secrets and configs together
 #[derive(Debug, clap::Args)]
@@ -34,14 +34,14 @@ struct Target {
 
 impl Diff {
     /// Prints the changes.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         show::dry_run(&mut session, &self.target.request()).await
     }
 }
 
 impl Rollback {
     /// Returns to the deployment, and waits until the stack has converged.
-    pub async fn run(mut self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self, mut session: Session) -> Result<(), Failure> {
         if self.target.to.is_none() {
             // A request that is repeated must name the same deployment.
             let plan = deployments::plan(&session.connection, &self.target.request()).await?;

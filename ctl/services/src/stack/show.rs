@@ -3,6 +3,16 @@
 use std::collections::HashMap;
 
 use serde_json::{Value, json};
+use skep_ctl_base::{
+    errors::{Failure, one_line},
+    objects::Stored as _,
+    session::Session,
+};
+use skep_ctl_operations::{
+    diff::{Difference, differences},
+    directory::directory,
+    plan,
+};
 use skep_deployer::{
     payload::Kind,
     references::{Directory, by_id, without_missing},
@@ -14,19 +24,10 @@ use skep_proto::{
     },
     swarmkit::{NetworkSpec, Service},
 };
+use skep_shapes as shapes;
 use tonic::Code;
 
-use super::{deployments, directory, list::services};
-use crate::{
-    errors::{Failure, one_line},
-    objects::Stored as _,
-    service::{
-        diff::{Difference, differences},
-        plan,
-    },
-    session::Session,
-    shapes,
-};
+use super::{deployments, list::services};
 
 /// The most services whose tasks are predicted. Each prediction reads the whole swarm.
 const PREDICTED_MAX: usize = 100;

@@ -1,21 +1,21 @@
 //! `skep stack status` and `cancel`: the deployments that are running.
 
 use serde_json::{Value, json};
+use skep_ctl_base::{
+    errors::{Failure, one_line},
+    name_arg::NameArg,
+    output::{Column, Output, column},
+    session::Session,
+};
+use skep_ctl_operations::wait::WaitOptions;
 use skep_deployer::history::{History, Record, state_word};
 use skep_proto::skep::{Deployment, DeploymentState, ServiceProgress};
+use skep_shapes::{time, words};
 
 use super::{
     deployments::{self, Follower},
     fallback,
     follow::{deployed_services, follow},
-};
-use crate::{
-    errors::{Failure, one_line},
-    name_arg::NameArg,
-    output::{Column, Output, column},
-    service::wait::WaitOptions,
-    session::Session,
-    shapes::{time, words},
 };
 
 const COLUMNS: &[Column] = &[
@@ -97,7 +97,7 @@ impl Status {
 
 impl Cancel {
     /// Prints a line for each deployment that it has cancelled.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let numbers = deployments::cancel(&session.connection, &self.stack).await?;
         if numbers.is_empty() {
             records(&session, &self.stack).await?;

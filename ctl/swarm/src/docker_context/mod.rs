@@ -7,8 +7,9 @@ mod user;
 
 use std::{env, path::Path};
 
+use skep_ctl_base::{errors::Failure, output::Output};
+
 use self::user::User;
-use crate::{errors::Failure, output::Output};
 
 const CONTEXT: &str = "skep";
 const DEFAULT_CONTEXT: &str = "default";

@@ -3,9 +3,9 @@
 use std::{env, fmt, os::unix::process::CommandExt as _, path::PathBuf, process::Command};
 
 use rustix::process::geteuid;
+use skep_ctl_base::errors::{Failure, one_line};
 
 use super::OVERRIDING_VARIABLES;
-use crate::errors::{Failure, one_line};
 
 pub enum User {
     /// The user of this process, with its environment.
@@ -16,7 +16,7 @@ pub enum User {
 
 impl User {
     /// The caller; under sudo, root and the user who ran sudo.
-    pub fn callers() -> Result<Vec<User>, Failure> {
+    pub(crate) fn callers() -> Result<Vec<User>, Failure> {
         match env::var("SUDO_UID") {
             Ok(uid) if uid != "0" && geteuid().is_root() => accounts(&["0", &uid]),
             _ => Ok(vec![User::Caller]),
@@ -24,7 +24,7 @@ impl User {
     }
 
     /// All users who have created a Docker context.
-    pub fn with_contexts() -> Result<Vec<User>, Failure> {
+    pub(crate) fn with_contexts() -> Result<Vec<User>, Failure> {
         if !geteuid().is_root() {
             return Err(Failure::Invalid("--all-users needs root; use sudo".to_owned()));
         }
@@ -34,7 +34,7 @@ impl User {
     }
 
     /// Runs `docker`, and returns its standard output.
-    pub fn docker(&self, arguments: &[&str]) -> Result<String, Failure> {
+    pub(crate) fn docker(&self, arguments: &[&str]) -> Result<String, Failure> {
         let mut docker = Command::new("docker");
         if let User::Account { uid, gid, home, .. } = self {
             docker.uid(*uid).gid(*gid).current_dir("/").env_clear().env("HOME", home);

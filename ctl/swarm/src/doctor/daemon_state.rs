@@ -1,12 +1,9 @@
 //! The state of a daemon that answers.
 
+use skep_ctl_base::errors::{advice, one_line};
 use skep_diagnosis::{Finding, Severity};
 use skep_proto::skep::{DaemonState, GetStatusResponse};
-
-use crate::{
-    errors::{advice, one_line},
-    shapes::words::capitalized,
-};
+use skep_shapes::words::capitalized;
 
 /// What is wrong with the daemon's state, if anything is.
 pub fn finding(status: &GetStatusResponse) -> Option<Finding> {

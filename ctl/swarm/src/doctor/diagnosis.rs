@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+    target::Target,
+};
+use skep_ctl_operations::machine::Machine;
 use skep_diagnosis::{Finding, Severity};
 use skep_proto::skep::{DiagnoseRequest, DiagnosisManager, GetStatusRequest, GetStatusResponse};
 use tonic::{Code, Status};
 
 use super::{daemon_state, unit};
-use crate::{
-    connect::Connection,
-    errors::{Failure, one_line},
-    takeover::check::Machine,
-    target::Target,
-};
 
 /// What was found, and what it was found from.
 #[derive(Debug, Default)]

@@ -12,10 +12,9 @@ use std::time::Duration;
 use skep_diagnosis::Severity;
 use skep_proto::skep::DiagnoseRequest;
 
-pub use self::diagnosis::Diagnosis;
-use crate::{
-    errors::Failure, findings::print, output::Format, takeover::check::Machine, target::Target,
-};
+pub(crate) use self::diagnosis::Diagnosis;
+use skep_ctl_base::{errors::Failure, findings::print, output::Format, target::Target};
+use skep_ctl_operations::machine::Machine;
 
 /// Check the daemon, the managers and the swarm for problems
 ///
@@ -44,7 +43,7 @@ impl Doctor {
 }
 
 /// What the severities are called here.
-pub fn severity_word(severity: Severity) -> &'static str {
+pub(crate) fn severity_word(severity: Severity) -> &'static str {
     match severity {
         Severity::Problem => "problem",
         Severity::Warning => "warning",

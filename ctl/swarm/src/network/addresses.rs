@@ -26,12 +26,12 @@ pub struct AddressOptions {
 
 impl AddressOptions {
     /// Whether one of the subnets is of IPv6.
-    pub fn has_ipv6_subnet(&self) -> bool {
+    pub(crate) fn has_ipv6_subnet(&self) -> bool {
         self.subnet.iter().any(|subnet| matches!(subnet, IpNet::V6(_)))
     }
 
     /// A config for each subnet, in their order; or what does not fit.
-    pub fn configs(&self) -> Result<Vec<IpamConfig>, String> {
+    pub(crate) fn configs(&self) -> Result<Vec<IpamConfig>, String> {
         for (number, subnet) in self.subnet.iter().enumerate() {
             let overlaps = |other: &&IpNet| other.contains(subnet) || subnet.contains(*other);
             if let Some(other) = self.subnet[..number].iter().find(overlaps) {

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skep_proto::skep::{NetworkCheckRequest, NetworkCheckResponse, NetworkFinding};
-
-use crate::{
+use skep_ctl_base::{
     errors::{Failure, one_line},
     output::{Column, Format, ListOptions, column},
     session::Session,
 };
+use skep_proto::skep::{NetworkCheckRequest, NetworkCheckResponse, NetworkFinding};
 
 /// How long after the first look the second one comes, where something may have been a change under way: the managers
 /// take a fraction of it even under load.
@@ -30,7 +29,7 @@ pub struct Check {
 
 impl Check {
     /// Prints what was found.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let mut checked = ask(&session).await?;
         if checked.findings.iter().any(|finding| finding.may_pass) {
             tokio::time::sleep(SECOND_LOOK_AFTER).await;

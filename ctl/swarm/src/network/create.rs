@@ -1,11 +1,11 @@
 //! `skep network create`.
 
+use skep_ctl_base::{errors::Failure, input, session::Session};
 use skep_proto::swarmkit::{
     Annotations, CreateNetworkRequest, Driver, IpamOptions, NetworkSpec, network_spec::ConfigFrom,
 };
 
 use super::addresses::AddressOptions;
-use crate::{errors::Failure, input, session::Session};
 
 /// Create a network
 #[derive(Debug, clap::Args)]
@@ -60,7 +60,7 @@ pub struct Create {
 
 impl Create {
     /// Creates the network and prints its id.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let name = self.name.clone();
         if self.ipv6 && self.config_from.is_none() && !self.addresses.has_ipv6_subnet() {
             eprintln!("Warning: --ipv6 adds no subnet; give an IPv6 --subnet, such as fd00::/64");

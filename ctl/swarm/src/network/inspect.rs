@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use skep_proto::swarmkit::Network;
-
-use super::{pretty, status, usage};
-use crate::{
+use skep_ctl_base::{
     errors::Failure,
     resolve::resolve,
     session::Session,
     stored::{self, Shown as _},
 };
+use skep_proto::swarmkit::Network;
+
+use super::{pretty, status, usage};
 
 /// Show details and address usage of networks
 #[derive(Debug, clap::Args)]
@@ -29,7 +29,7 @@ pub struct Inspection {
 
 impl Inspection {
     /// Prints the named networks. What is found is printed also when others are not.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let mut found = Vec::new();
         let mut failures = Vec::new();
         for name in &self.inspect.names {

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use skep_proto::swarmkit::Network;
-
-use super::{driver, is_predefined, shortages, usage};
-use crate::{
+use skep_ctl_base::{
     errors::Failure,
     objects::Stored as _,
     output::{Format, ListOptions, short_id},
     session::Session,
-    stored::{self, Shown as _},
+    stored::{self, Shown as _, rows::network_driver},
 };
+use skep_proto::swarmkit::Network;
+
+use super::{is_predefined, shortages, usage};
 
 /// List networks
 #[derive(Debug, clap::Args)]
@@ -40,7 +40,7 @@ struct Own {
 
 impl List {
     /// Prints a row for each network.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let (own, others) = own_filters(&self.filter)?;
         let selection = stored::selection(&others).map_err(|_| unknown(&others))?;
         let networks = Network::list(&session.connection, selection).await;
@@ -75,7 +75,7 @@ impl Own {
         let one_of = |wishes: &[String], own: &str| {
             wishes.is_empty() || wishes.iter().any(|wish| wish == own)
         };
-        one_of(&self.drivers, driver(network))
+        one_of(&self.drivers, network_driver(network))
             && one_of(&self.scopes, "swarm")
             && (self.builtin.is_empty() || self.builtin.contains(&is_predefined(network)))
     }

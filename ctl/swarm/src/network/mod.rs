@@ -10,26 +10,19 @@ mod inspect;
 mod list;
 mod pretty;
 mod prune;
-pub mod shortages;
+pub(crate) mod shortages;
 mod status;
 mod usage;
 
-use std::collections::BTreeMap;
-
 use clap::Subcommand;
-use serde_json::{Value, json};
-use skep_proto::{network::PREDEFINED_LABEL, swarmkit::Network};
-
-use crate::{
+use skep_ctl_base::{
     errors::Failure,
     input,
-    objects::Stored as _,
-    output::{Column, column},
     resolve::resolve,
     session::Session,
-    shapes,
-    stored::{self, Shown},
+    stored::{self, rows::network_labels},
 };
+use skep_proto::{network::PREDEFINED_LABEL, swarmkit::Network};
 
 /// The commands of `skep network`.
 #[derive(Debug, Subcommand)]
@@ -100,51 +93,7 @@ impl Removal {
     }
 }
 
-/// The name of the driver: what was decided, if it has been, else what was asked for, else the default.
-fn driver(network: &Network) -> &str {
-    let asked = network.spec.as_ref().and_then(|spec| spec.driver_config.as_ref());
-    let driver = network.driver_state.as_ref().or(asked).map_or("", |driver| &driver.name);
-    if driver.is_empty() { "overlay" } else { driver }
-}
-
-fn labels(network: &Network) -> BTreeMap<String, String> {
-    let annotations = network.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
-    annotations.map(|annotations| annotations.labels.clone()).unwrap_or_default()
-}
-
 /// Whether every engine makes it by itself.
 fn is_predefined(network: &Network) -> bool {
-    labels(network).contains_key(PREDEFINED_LABEL)
-}
-
-impl Shown for Network {
-    const COLUMNS: &'static [Column] = &[
-        column("ID", "NETWORK ID"),
-        column("Name", "NAME"),
-        column("Driver", "DRIVER"),
-        column("Scope", "SCOPE"),
-    ];
-
-    fn row(&self) -> Value {
-        let spec = self.spec.clone().unwrap_or_default();
-        let created = self.meta.as_ref().and_then(|meta| meta.created_at.as_ref());
-        let labels = labels(self).into_iter().map(|(key, value)| format!("{key}={value}"));
-        json!({
-            "ID": self.id,
-            "Name": self.name(),
-            "Driver": driver(self),
-            "Scope": "swarm",
-            "Attachable": spec.attachable,
-            "Ingress": spec.ingress,
-            "Internal": spec.internal,
-            "IPv4": shapes::has_ipv4(&self.ipam.clone().or(spec.ipam).unwrap_or_default()),
-            "IPv6": spec.ipv6_enabled,
-            "CreatedAt": created.map(ToString::to_string).unwrap_or_default(),
-            "Labels": labels.collect::<Vec<_>>().join(","),
-        })
-    }
-
-    fn inspected(&self) -> Value {
-        shapes::inspect::network(self)
-    }
+    network_labels(network).contains_key(PREDEFINED_LABEL)
 }

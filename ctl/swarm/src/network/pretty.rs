@@ -1,9 +1,13 @@
 //! A network for people, a line each.
 
+use skep_ctl_base::{
+    objects::Stored as _,
+    page::Page,
+    stored::rows::{network_driver, network_labels},
+};
 use skep_proto::{skep::NetworkUsage, swarmkit::Network};
 
-use super::{driver, labels, usage};
-use crate::{objects::Stored as _, page::Page};
+use super::usage;
 
 /// The network, with its usage if the managers told it.
 pub fn lines(network: &Network, usage: Option<&NetworkUsage>) -> Vec<String> {
@@ -11,8 +15,8 @@ pub fn lines(network: &Network, usage: Option<&NetworkUsage>) -> Vec<String> {
     let mut page = Page::default();
     page.value(0, "ID", &network.id);
     page.value(0, "Name", network.name());
-    page.pairs("Labels", &labels(network));
-    page.value(0, "Driver", driver(network));
+    page.pairs("Labels", &network_labels(network));
+    page.value(0, "Driver", network_driver(network));
     let options = network.driver_state.clone().or(spec.driver_config).unwrap_or_default().options;
     page.pairs("Options", &options);
     let kinds = [

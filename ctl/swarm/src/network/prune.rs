@@ -2,17 +2,17 @@
 
 use std::time::SystemTime;
 
-use skep_proto::swarmkit::{Network, RemoveNetworkRequest};
-
-use super::{is_predefined, labels, usage};
-use crate::{
+use skep_ctl_base::{
     errors::{Failure, one_line},
     input,
     objects::{Selection, Stored as _},
     session::Session,
-    stored,
-    time_arg::{self, TimeArg},
+    stored::{self, rows::network_labels},
 };
+use skep_proto::swarmkit::{Network, RemoveNetworkRequest};
+use skep_shapes::time_arg::{self, TimeArg};
+
+use super::{is_predefined, usage};
 
 /// Remove unused networks, except the ingress network and predefined ones
 #[derive(Debug, clap::Args)]
@@ -34,7 +34,7 @@ enum Filter {
 
 impl Prune {
     /// Says which networks would go, asks, and prints the names of those that went.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let Session { connection, output } = &mut session;
         // The list comes first: what is created after it is not looked at.
         let networks = Network::list(connection, Selection::default()).await;
@@ -95,7 +95,7 @@ impl Filter {
                 created.is_some_and(|at| (at.seconds, at.nanos) < (until.seconds, until.nanos))
             }
             Filter::Label { is, key, value } => {
-                let labels = labels(network);
+                let labels = network_labels(network);
                 let own = labels.get(key);
                 *is == own.is_some_and(|own| value.as_ref().is_none_or(|value| value == own))
             }

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use skep_ctl_base::{connect::Connection, errors::one_line};
 use skep_proto::skep::{NetworkShortagesRequest, NetworkShortagesResponse};
-
-use crate::{connect::Connection, errors::one_line};
 
 /// The time that the leader has. The answer is only an addition to others.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use skep_ctl_base::{connect::Connection, errors::Failure};
 use skep_proto::{
     network_status,
     swarmkit::{ListNetworksRequest, list_networks_request::Filters},
 };
-
-use crate::{connect::Connection, errors::Failure, shapes::network_status_of};
+use skep_shapes::network_status_of;
 
 /// The status of the networks with these ids, by id; none of those whose managers do not tell it.
 pub async fn of(

@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use skep_ctl_base::{connect::Connection, errors::Failure};
 use skep_proto::skep::{AddressHolder, AddressHolderKind, NetworkUsage, NetworkUsageRequest};
 use tonic::Code;
-
-use crate::{connect::Connection, errors::Failure};
 
 /// The usage of the networks with these ids, by id; none if the manager that leads cannot tell, as a stock one.
 pub async fn of(

@@ -4,6 +4,17 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use serde_json::json;
+use skep_ctl_base::{
+    errors::{Failure, one_line},
+    name_arg::NameArg,
+    objects::Stored as _,
+    output::{Column, column},
+    resolve::resolve_node,
+    session::Session,
+    stored,
+};
+use skep_ctl_operations::{cluster::update_node, moves::MoveProgress, wait::WaitOptions};
+use skep_input::duration::duration;
 use skep_proto::{
     moves::DRAIN_LABEL,
     skep::{DeadlineAction, DrainRequest, ListMovesRequest},
@@ -12,19 +23,6 @@ use skep_proto::{
 use tokio::time::Instant;
 
 use super::left_behind::{LeavingTask, leaving_tasks, warn_of_data};
-use crate::{
-    cluster::update_node,
-    duration::duration,
-    errors::{Failure, one_line},
-    moves::MoveProgress,
-    name_arg::NameArg,
-    objects::Stored as _,
-    output::{Column, column},
-    resolve::resolve_node,
-    service::wait::WaitOptions,
-    session::Session,
-    stored,
-};
 
 const COLUMNS: &[Column] =
     &[column("Task", "TASK"), column("Node", "NODE"), column("Data", "DATA LEFT BEHIND")];
@@ -72,7 +70,7 @@ enum AtDeadline {
 
 impl Drain {
     /// Begins to empty all nodes together, and waits until they are empty. Prints each node as it was named.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let mut nodes = Vec::new();
         for given in &self.nodes {
             nodes.push(resolve_node(&session.connection, given).await?);
@@ -122,7 +120,7 @@ impl Drain {
         loop {
             let listing = tokio::select! {
                 listing = progress.next() => listing?,
-                () = crate::console::interrupted() => {
+                () = skep_ctl_base::console::interrupted() => {
                     return Err(Failure::Paused(format!(
                         "interrupted; the draining goes on; to stop it, run 'skep node activate {names}'"
                     )));
@@ -179,7 +177,7 @@ async fn drained(session: &Session, nodes: &[Node]) -> Result<Vec<Node>, Failure
 
 impl Activate {
     /// Makes each node active. One that fails does not keep the others.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let mut failures = Vec::new();
         for given in &self.nodes {
             let changed = async {

@@ -2,18 +2,19 @@
 
 use std::collections::HashSet;
 
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+    objects::{Selection, Stored as _},
+};
+use skep_ctl_operations::{
+    cluster::cluster,
+    task::{Names, name, query::list},
+};
 use skep_objects::sticky::is_sticky_in;
 use skep_proto::{
     local_data::local_data,
     swarmkit::{Node, Service, Task, TaskState, list_tasks_request::Filters},
-};
-
-use crate::{
-    cluster::cluster,
-    connect::Connection,
-    errors::{Failure, one_line},
-    objects::{Selection, Stored as _},
-    task::{Names, name, query::list},
 };
 
 /// A task that leaves its node.

@@ -4,6 +4,17 @@ use std::collections::HashSet;
 
 use serde_json::{Value, json};
 use skep_client::machines;
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+    fields,
+    input::pairs,
+    objects::Stored as _,
+    output::{Column, Format, ListOptions, column},
+    resolve::own_node_id,
+    session::Session,
+};
+use skep_ctl_operations::{cluster::cluster, moves};
 use skep_proto::{
     dead_managers::demoted_after,
     lost_nodes::held_reason,
@@ -11,21 +22,9 @@ use skep_proto::{
     skep::GetRaftStatusRequest,
     swarmkit::{Cluster, Node, NodeRole, list_nodes_request::Filters, node_spec::Membership},
 };
+use skep_shapes::words;
 
-use crate::{
-    cluster::cluster,
-    connect::Connection,
-    errors::{Failure, one_line},
-    fields,
-    input::pairs,
-    moves,
-    network::shortages,
-    objects::Stored as _,
-    output::{Column, Format, ListOptions, column},
-    resolve::own_node_id,
-    session::Session,
-    shapes::words,
-};
+use crate::network::shortages;
 
 const COLUMNS: &[Column] = &[
     column("ID", "ID"),
@@ -50,7 +49,7 @@ pub struct List {
 
 impl List {
     /// Prints a row for each node, in the order of host names; '*' marks the one that answers.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let Session { connection, output } = &mut session;
         let reply = machines::list(&mut &*connection, filters(&self.filter)?).await;
         let mut nodes = reply.map_err(Failure::call("list nodes"))?;

@@ -3,18 +3,20 @@
 mod drain;
 mod left_behind;
 mod list;
-mod machines;
 mod pretty;
 mod tasks;
 mod update;
 
 use clap::Subcommand;
-
-use crate::{
-    errors::Failure, moves, name_arg::NameArg, network::shortages, output::InspectOptions,
-    resolve::resolve_node, session::Session, shapes, stored,
+use skep_ctl_base::{
+    errors::Failure, name_arg::NameArg, output::InspectOptions, resolve::resolve_node,
+    session::Session, stored,
 };
+use skep_ctl_operations::moves;
 use skep_proto::swarmkit::Node;
+use skep_shapes as shapes;
+
+use crate::network::shortages;
 
 /// The commands of `skep node`.
 #[derive(Debug, Subcommand)]

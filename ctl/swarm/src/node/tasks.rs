@@ -1,14 +1,8 @@
 //! `skep node ps`.
 
+use skep_ctl_base::{errors::Failure, name_arg::NameArg, resolve::resolve_node, session::Session};
+use skep_ctl_operations::task::{self, Listing};
 use skep_proto::swarmkit::list_tasks_request::Filters;
-
-use crate::{
-    errors::Failure,
-    name_arg::NameArg,
-    resolve::resolve_node,
-    session::Session,
-    task::{self, Listing},
-};
 
 /// List the tasks of nodes
 #[derive(Debug, clap::Args)]
@@ -23,7 +17,7 @@ pub struct Tasks {
 
 impl Tasks {
     /// Prints a row for each task of the nodes.
-    pub async fn run(self, session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
         let mut filters = Filters::default();
         for given in &self.nodes {
             filters.node_ids.push(resolve_node(&session.connection, given).await?.id);

@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 
 use clap::ValueEnum;
-use skep_proto::swarmkit::{NodeRole, NodeSpec, node_spec};
-
-use super::left_behind::{leaving_tasks, warn_of_data};
-use crate::{
-    cluster::update_node,
+use skep_ctl_base::{
     errors::Failure,
     input::{self, pairs},
     name_arg::NameArg,
     resolve::resolve_node,
     session::Session,
     stored,
-    swarm::Availability,
 };
+use skep_ctl_operations::cluster::update_node;
+use skep_proto::swarmkit::{NodeRole, NodeSpec, node_spec};
+
+use super::left_behind::{leaving_tasks, warn_of_data};
+use crate::swarm::Availability;
 
 /// Update the availability, role or labels of a node
 #[derive(Debug, clap::Args)]
@@ -75,7 +75,7 @@ impl From<Role> for NodeRole {
 
 impl Update {
     /// Makes the changes and prints the node as it was named.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let node = resolve_node(&session.connection, &self.node).await?;
         let present = |spec: &NodeSpec, key: &String| {
             spec.annotations.as_ref().is_some_and(|a| a.labels.contains_key(key))
@@ -121,7 +121,7 @@ impl Update {
 
 impl Promote {
     /// Asks for each node to become a manager.
-    pub async fn run(self, session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
         let done = |node: &str| format!("Node {node} promoted to a manager in the swarm.");
         let already = |node: &str| format!("Node {node} is already a manager.");
         set_role(&self.nodes, Role::Manager, done, already, session).await
@@ -130,7 +130,7 @@ impl Promote {
 
 impl Demote {
     /// Asks for each node to become a worker.
-    pub async fn run(self, session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
         let done = |node: &str| format!("Manager {node} demoted in the swarm.");
         let already = |node: &str| format!("Node {node} is already a worker.");
         set_role(&self.nodes, Role::Worker, done, already, session).await

@@ -7,9 +7,9 @@ use skep_client::{
     backend::Backend,
     events::{EventStream, KINDS, Query},
 };
+use skep_ctl_base::connect::Connection;
 
 use super::contents::Contents;
-use crate::connect::Connection;
 
 const FILE: &str = "events.json";
 /// What is asked for. A manager holds the last 10,000 changes.

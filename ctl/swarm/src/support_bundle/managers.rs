@@ -1,9 +1,9 @@
 //! The reports of the managers: a folder for each.
 
+use skep_ctl_base::message_json::own_message_json;
 use skep_proto::skep::{DiagnosisManager, DiagnosisReport};
 
 use super::contents::Contents;
-use crate::message_json::own_message_json;
 
 /// Adds what each manager has reported, or why there is nothing of it.
 pub fn add(contents: &mut Contents, managers: &[DiagnosisManager]) {

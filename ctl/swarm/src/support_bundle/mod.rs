@@ -16,19 +16,17 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use skep_ctl_base::{
+    errors::Failure, findings, message_json::own_message_json, output::Output, target::Target,
+};
+use skep_ctl_operations::machine::Machine;
 use skep_diagnosis::machine;
 use skep_proto::skep::DiagnoseRequest;
 
 use self::{contents::Contents, redact::Redactor, scrub::Scrubber};
 use crate::{
     doctor::{Diagnosis, severity_word},
-    errors::Failure,
-    findings,
-    message_json::own_message_json,
-    output::Output,
     status,
-    takeover::check::Machine,
-    target::Target,
 };
 
 /// The end of each manager's log. A manager keeps no more in memory.

@@ -4,16 +4,16 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 use skep_client::machines::StoredNodes as _;
+use skep_ctl_base::{
+    connect::Connection,
+    objects::{Selection, Stored},
+};
+use skep_ctl_operations::cluster::cluster;
 use skep_proto::swarmkit::{Config, ListTasksRequest, Network, Node, Secret, Service, Task};
 use skep_shapes::inspect;
 use tonic::Status;
 
 use super::{contents::Contents, redact::Redactor};
-use crate::{
-    cluster::cluster,
-    connect::Connection,
-    objects::{Selection, Stored},
-};
 
 /// Adds all objects that the managers list.
 pub async fn add(contents: &mut Contents, connection: &Connection, redactor: &mut Redactor) {

@@ -7,8 +7,7 @@ use std::collections::BTreeSet;
 
 use prost::Message;
 use prost_reflect::{DynamicMessage, FieldDescriptor, MapKey, ReflectMessage as _, Value};
-
-use crate::message_json::dynamic;
+use skep_ctl_base::message_json::dynamic;
 
 /// What stands in place of a removed text.
 pub const REMOVED: &str = "<removed>";
@@ -153,10 +152,10 @@ fn is_environment(field: &FieldDescriptor) -> bool {
 #[cfg(test)]
 mod tests {
     use prost_reflect::{Kind, MessageDescriptor};
+    use skep_ctl_base::message_json::{DESCRIPTORS, message_json};
     use skep_proto::swarmkit::{Node, Service, Task};
 
     use super::*;
-    use crate::message_json::{DESCRIPTORS, message_json};
 
     /// A message in which every text is this one.
     fn full(descriptor: MessageDescriptor, text: &str, depth: usize) -> DynamicMessage {

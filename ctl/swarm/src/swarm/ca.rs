@@ -3,16 +3,15 @@
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use bytes::Bytes;
-use skep_proto::swarmkit::{
-    CaConfig, Cluster, ExternalCa, KeyRotation, ListNodesRequest, Node, external_ca::CaProtocol,
-};
-
-use crate::{
-    cluster::{cluster, update_cluster},
+use skep_ctl_base::{
     connect::Connection,
     errors::Failure,
     input::{self, wire_duration},
     session::Session,
+};
+use skep_ctl_operations::cluster::{cluster, update_cluster};
+use skep_proto::swarmkit::{
+    CaConfig, Cluster, ExternalCa, KeyRotation, ListNodesRequest, Node, external_ca::CaProtocol,
 };
 
 /// How often the rotation is looked at.
@@ -34,7 +33,7 @@ pub struct Ca {
     #[arg(long, value_name = "FILE", requires = "ca_cert")]
     ca_key: Option<PathBuf>,
     /// Validity period of node certificates
-    #[arg(long, value_name = "DURATION", value_parser = crate::duration::duration, requires = "rotate")]
+    #[arg(long, value_name = "DURATION", value_parser = skep_input::duration::duration, requires = "rotate")]
     cert_expiry: Option<Duration>,
     /// External CA: protocol=cfssl,url=URL[,cacert=FILE]; can be repeated
     #[arg(long, value_name = "SPEC", requires = "rotate")]
@@ -43,7 +42,7 @@ pub struct Ca {
     #[arg(short, long, requires = "rotate")]
     detach: bool,
     /// Timeout for the rotation; exit code 3 on timeout
-    #[arg(long, value_name = "DURATION", value_parser = crate::duration::duration, requires = "rotate")]
+    #[arg(long, value_name = "DURATION", value_parser = skep_input::duration::duration, requires = "rotate")]
     wait: Option<Duration>,
     /// Suppress progress output
     #[arg(short, long)]
@@ -52,7 +51,7 @@ pub struct Ca {
 
 impl Ca {
     /// Prints the root, after rotating it if so asked.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let Session { connection, output } = &mut session;
         if !self.rotate {
             return output.raw(&root(&cluster(connection).await?)?);

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use skep_ctl_base::{errors::Failure, input::wire_duration, session::Session};
 use skep_input::trimmed;
 use skep_proto::skep::InitRequest;
 use zeroize::Zeroizing;
 
 use super::{Availability, membership, unlock_key};
-use crate::{errors::Failure, input::wire_duration, session::Session};
 
 /// Initialize a swarm
 #[derive(Debug, clap::Args)]
@@ -25,7 +25,7 @@ pub struct Init {
     #[arg(long, ignore_case = true)]
     availability: Option<Availability>,
     /// Validity period of node certificates [default: 2160h]
-    #[arg(long, help_heading = "Cluster settings", value_name = "DURATION", value_parser = crate::duration::duration)]
+    #[arg(long, help_heading = "Cluster settings", value_name = "DURATION", value_parser = skep_input::duration::duration)]
     cert_expiry: Option<Duration>,
     /// Address or interface of the Docker Engine for overlay traffic [default: the advertised address]
     #[arg(long, help_heading = "Networks", value_name = "ADDR")]
@@ -40,7 +40,7 @@ pub struct Init {
     #[arg(long, help_heading = "Networks", value_name = "BITS")]
     default_addr_pool_mask_length: Option<u32>,
     /// Heartbeat interval of nodes [default: 5s]
-    #[arg(long, help_heading = "Cluster settings", value_name = "DURATION", value_parser = crate::duration::duration)]
+    #[arg(long, help_heading = "Cluster settings", value_name = "DURATION", value_parser = skep_input::duration::duration)]
     dispatcher_heartbeat: Option<Duration>,
     /// Recover from a lost quorum: keep the state and remove all other managers
     #[arg(long, help_heading = "Disaster recovery")]

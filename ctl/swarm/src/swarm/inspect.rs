@@ -1,6 +1,8 @@
 //! `skep swarm inspect`.
 
-use crate::{cluster::cluster, errors::Failure, output::InspectOptions, session::Session, shapes};
+use skep_ctl_base::{errors::Failure, output::InspectOptions, session::Session};
+use skep_ctl_operations::cluster::cluster;
+use skep_shapes as shapes;
 
 /// Show details of the swarm, without tokens and keys
 #[derive(Debug, clap::Args)]

@@ -1,9 +1,9 @@
 //! `skep swarm join`.
 
+use skep_ctl_base::{errors::Failure, input, session::Session};
 use skep_proto::skep::JoinRequest;
 
 use super::{Availability, membership};
-use crate::{errors::Failure, input, session::Session};
 
 /// Join a swarm as a worker or a manager
 #[derive(Debug, clap::Args)]

@@ -1,15 +1,11 @@
 //! `skep swarm join-token`.
 
 use clap::ValueEnum;
+use skep_ctl_base::{errors::Failure, session::Session};
+use skep_ctl_operations::cluster::{cluster, update_cluster};
 use skep_proto::{
     skep::{GetKeysRequest, GetStatusRequest},
     swarmkit::KeyRotation,
-};
-
-use crate::{
-    cluster::{cluster, update_cluster},
-    errors::Failure,
-    session::Session,
 };
 
 /// Print the join command, and rotate the token
@@ -36,7 +32,7 @@ enum Role {
 
 impl JoinToken {
     /// Prints the token, and the command that uses it.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let Session { connection, output } = &mut session;
         let (word, rotation) = match self.role {
             Role::Worker => {

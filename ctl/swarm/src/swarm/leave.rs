@@ -1,9 +1,9 @@
 //! `skep swarm leave`.
 
+use skep_ctl_base::{errors::Failure, session::Session};
 use skep_proto::skep::LeaveRequest;
 
 use super::membership;
-use crate::{errors::Failure, session::Session};
 
 /// Leave the swarm
 #[derive(Debug, clap::Args)]

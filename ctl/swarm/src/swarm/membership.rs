@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use skep_ctl_base::{connect::Connection, errors::one_line};
 use skep_proto::skep::GetStatusResponse;
 use tonic::Request;
-
-use crate::{connect::Connection, errors::one_line};
 
 /// A join dials managers, asks for a certificate and waits for the leader to dial back. Then the engine joins or leaves.
 const TIMEOUT_MIN: Duration = Duration::from_secs(100);

@@ -1,19 +1,18 @@
 //! `skep swarm`, with a file for each command.
 
-pub mod ca;
-pub mod init;
-pub mod inspect;
-pub mod join;
-pub mod join_token;
-pub mod leave;
+mod ca;
+mod init;
+mod inspect;
+mod join;
+mod join_token;
+mod leave;
 mod membership;
-pub mod unlock;
-pub mod unlock_key;
-pub mod update;
+mod unlock;
+mod unlock_key;
+mod update;
 
 use clap::{Subcommand, ValueEnum};
-
-use crate::{errors::Failure, session::Session};
+use skep_ctl_base::{errors::Failure, session::Session};
 
 /// The commands of `skep swarm`.
 #[derive(Debug, Subcommand)]
@@ -42,7 +41,7 @@ pub enum Availability {
 
 impl Availability {
     /// The word that stands for it.
-    pub fn word(self) -> &'static str {
+    pub(crate) fn word(self) -> &'static str {
         match self {
             Availability::Active => "active",
             Availability::Pause => "pause",

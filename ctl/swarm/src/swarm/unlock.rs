@@ -1,8 +1,7 @@
 //! `skep swarm unlock`.
 
+use skep_ctl_base::{errors::Failure, input, session::Session};
 use skep_proto::skep::UnlockRequest;
-
-use crate::{errors::Failure, input, session::Session};
 
 /// Unlock a manager
 ///

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
+use skep_ctl_base::{connect::Connection, errors::Failure, output::Output, session::Session};
+use skep_ctl_operations::cluster::update_cluster;
 use skep_proto::{skep::GetKeysRequest, swarmkit::KeyRotation};
 use zeroize::Zeroizing;
-
-use crate::{
-    cluster::update_cluster, connect::Connection, errors::Failure, output::Output, session::Session,
-};
 
 /// How often the daemon is asked whether a new key has reached it.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -25,7 +23,7 @@ pub struct UnlockKey {
 
 impl UnlockKey {
     /// Prints the key.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let Session { connection, output } = &mut session;
         let mut key = current(connection).await?;
         if key.is_empty() {

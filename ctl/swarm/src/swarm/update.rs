@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use skep_ctl_base::{errors::Failure, input::wire_duration, session::Session};
+use skep_ctl_operations::cluster::{cluster, set_fast_timing, update_cluster};
+use skep_input::duration::duration_text;
 use skep_objects::cluster::{PROMETHEUS_URL_LABEL, STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL};
 use skep_proto::{
     dead_managers::DEAD_AFTER_LABEL,
@@ -10,13 +13,6 @@ use skep_proto::{
 };
 
 use super::{ca::external_ca, unlock_key};
-use crate::{
-    cluster::{cluster, set_fast_timing, update_cluster},
-    duration::duration_text,
-    errors::Failure,
-    input::wire_duration,
-    session::Session,
-};
 
 /// Update the settings of the swarm
 #[derive(Debug, clap::Args)]
@@ -27,7 +23,7 @@ pub struct Update {
     #[arg(long, value_name = "true|false", action = clap::ArgAction::Set)]
     autolock: Option<bool>,
     /// Heartbeat interval of nodes
-    #[arg(long, value_name = "DURATION", value_parser = crate::duration::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = skep_input::duration::duration)]
     dispatcher_heartbeat: Option<Duration>,
     /// Number of tasks to keep in the history of each slot
     #[arg(long, value_name = "NUMBER")]
@@ -42,14 +38,14 @@ pub struct Update {
     #[arg(long, help_heading = "Services", value_name = "URL")]
     prometheus_url: Option<String>,
     /// Validity period of node certificates
-    #[arg(long, help_heading = "Certificates", value_name = "DURATION", value_parser = crate::duration::duration)]
+    #[arg(long, help_heading = "Certificates", value_name = "DURATION", value_parser = skep_input::duration::duration)]
     cert_expiry: Option<Duration>,
     /// External CA: protocol=cfssl,url=URL[,cacert=FILE]; can be repeated
     #[arg(long, help_heading = "Certificates", value_name = "SPEC")]
     external_ca: Vec<String>,
     /// Time after which an unreachable manager is demoted, if the swarm then tolerates more failures; 0 for never
     /// [default: 0; 24h is a good value]
-    #[arg(long, help_heading = "Lost nodes and managers", value_name = "DURATION", value_parser = crate::duration::duration)]
+    #[arg(long, help_heading = "Lost nodes and managers", value_name = "DURATION", value_parser = skep_input::duration::duration)]
     dead_manager_after: Option<Duration>,
     /// Number or share of nodes that may be declared down at once; 100% allows all [default: 5%, at least 10]
     #[arg(long, help_heading = "Lost nodes and managers", value_name = "NUMBER|PERCENT")]
@@ -70,7 +66,7 @@ pub struct Update {
 
 impl Update {
     /// Makes the changes.
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let Session { connection, output } = &mut session;
         let external =
             self.external_ca.iter().map(|s| external_ca(s)).collect::<Result<Vec<_>, _>>()?;

@@ -9,20 +9,18 @@ use std::{
 };
 
 use serde_json::{Value, json};
+use skep_ctl_base::{errors::Failure, input::wire_duration, remote, session::Session};
 use skep_proto::skep::{
     CreateCertificateRequest, CreateCertificateResponse, CreateTokenRequest, CredentialKind,
     UserCredential,
 };
-
-use crate::{
-    errors::Failure, input::wire_duration, remote, session::Session, shapes::time::timestamp,
-};
+use skep_shapes::time::timestamp;
 
 /// What tokens and certificates have in common.
 #[derive(Debug, clap::Args)]
 struct NewCredential {
     /// Time until it expires
-    #[arg(long, value_name = "DURATION", default_value = "2160h", value_parser = crate::duration::duration)]
+    #[arg(long, value_name = "DURATION", default_value = "2160h", value_parser = skep_input::duration::duration)]
     expires: Duration,
     /// Note that 'skep user inspect' shows
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
@@ -55,7 +53,7 @@ pub struct Certificate {
 }
 
 impl Token {
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let NewCredential { expires, description, name } = self.new;
         let request = session.connection.request(CreateTokenRequest {
             name,
@@ -75,7 +73,7 @@ impl Token {
 }
 
 impl Certificate {
-    pub async fn run(self, mut session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let (connection, NewCredential { expires, description, name }) =
             (&session.connection, self.new);
         let manager = match self.manager {

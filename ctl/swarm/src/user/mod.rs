@@ -4,19 +4,18 @@ mod credentials;
 mod provider;
 
 use serde_json::{Value, json};
-use skep_proto::skep::{
-    AddGrantRequest, CreateUserRequest, Grant, ListUsersRequest, RemoveCredentialRequest,
-    RemoveGrantRequest, RemoveUserRequest, Role, User,
-};
-
-use crate::{
+use skep_ctl_base::{
     connect::Connection,
     errors::Failure,
     output::{Column, InspectOptions, ListOptions, column},
     remote::commands::{grants_json, grants_text},
     session::Session,
-    shapes::time,
 };
+use skep_proto::skep::{
+    AddGrantRequest, CreateUserRequest, Grant, ListUsersRequest, RemoveCredentialRequest,
+    RemoveGrantRequest, RemoveUserRequest, Role, User,
+};
+use skep_shapes::time;
 
 const COLUMNS: &[Column] = &[
     column("Name", "NAME"),

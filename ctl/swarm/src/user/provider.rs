@@ -3,15 +3,14 @@
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
-use skep_proto::skep::{
-    IdentityProvider, ListProvidersRequest, RemoveProviderRequest, SetProviderRequest,
-};
-
-use crate::{
+use skep_ctl_base::{
     errors::Failure,
     input,
     output::{Column, ListOptions, column},
     session::Session,
+};
+use skep_proto::skep::{
+    IdentityProvider, ListProvidersRequest, RemoveProviderRequest, SetProviderRequest,
 };
 
 const COLUMNS: &[Column] = &[

@@ -3,13 +3,15 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use skep_ca::certificate::Certificate;
-
-use crate::{objects::Stored as _, shapes::time::timestamp, takeover::inventory::Inventory};
+use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
     Finding, Severity,
     certificates::{is_overdue, of_node, root_end, root_rotates, root_severity},
     finding::{command, counted, shortened},
 };
+use skep_shapes::time::timestamp;
+
+use crate::inventory::Inventory;
 
 /// During a rotation every node changes its certificate, and a manager that joins or leaves holds that up.
 pub fn root_rotation(inventory: &Inventory) -> Vec<Finding> {
@@ -111,7 +113,7 @@ mod tests {
     use skep_proto::swarmkit::{Certificate as Issued, RootCa, RootRotation};
 
     use super::*;
-    use crate::takeover::check::samples::{Sample, brief};
+    use crate::check::samples::{Sample, brief};
 
     /// Valid for the ten years from 2020 to 2030 unless said otherwise; the samples' time is in January 2027.
     fn pem(until: i32) -> Vec<u8> {

@@ -9,19 +9,17 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use skep_ctl_base::objects::Stored as _;
+use skep_diagnosis::{
+    Finding, Severity, clocks,
+    finding::{counted, shortened},
+};
 use skep_proto::{
     prost_types::Timestamp,
     swarmkit::{Node, Task, TaskState},
 };
 
-use crate::{
-    objects::Stored as _,
-    takeover::inventory::{Inventory, is_skep, managers as members},
-};
-use skep_diagnosis::{
-    Finding, Severity, clocks,
-    finding::{counted, shortened},
-};
+use crate::inventory::{Inventory, is_skep, managers as members};
 
 const ID: &str = "clock-difference";
 
@@ -111,7 +109,7 @@ mod tests {
     use skep_proto::swarmkit::{Meta, TaskStatus};
 
     use super::*;
-    use crate::takeover::check::samples::{NOW, Sample, brief};
+    use crate::check::samples::{NOW, Sample, brief};
 
     fn at(seconds: i64) -> Option<Timestamp> {
         Some(Timestamp { seconds, nanos: 0 })

@@ -3,6 +3,7 @@
 //!
 //! There a label can replace the role: an update that changes only constraints replaces no task whose node meets the new ones.
 
+use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
     Finding, Severity,
     finding::{command, counted, shortened},
@@ -12,7 +13,7 @@ use skep_proto::{
     swarmkit::{Node, NodeRole, Service},
 };
 
-use crate::{objects::Stored as _, takeover::inventory::Inventory};
+use crate::inventory::Inventory;
 
 /// The label of engines that were managers.
 const LABEL: &str = "former-manager";
@@ -118,7 +119,7 @@ fn names(services: &[Constrained<'_>]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::takeover::check::samples::Sample;
+    use crate::check::samples::Sample;
 
     #[test]
     fn services_for_managers_move_to_a_label_and_the_managers_are_labelled_first() {

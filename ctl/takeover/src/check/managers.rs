@@ -1,16 +1,14 @@
 //! The managers as a group: members join and leave it during a takeover, and each change needs a quorum.
 
-use skep_proto::swarmkit::{Node, raft_member_status::Reachability};
-
-use crate::{
-    objects::Stored as _,
-    takeover::inventory::{Inventory, managers},
-};
+use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
     Finding, Severity,
     finding::{command, counted, shortened},
     quorum::quorum,
 };
+use skep_proto::swarmkit::{Node, raft_member_status::Reachability};
+
+use crate::inventory::{Inventory, managers};
 
 fn is_reachable(node: &Node) -> bool {
     let status = node.manager_status.as_ref();
@@ -70,7 +68,7 @@ pub fn even(inventory: &Inventory) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::takeover::check::samples::{Sample, brief};
+    use crate::check::samples::{Sample, brief};
 
     #[test]
     fn the_group_is_judged_by_who_can_be_reached() {

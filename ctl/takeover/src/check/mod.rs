@@ -6,8 +6,6 @@
 mod certificates;
 mod clocks;
 pub mod constraints;
-pub mod engine;
-mod machine;
 mod managers;
 mod nodes;
 #[cfg(test)]
@@ -22,18 +20,17 @@ use std::{
     time::Duration,
 };
 
-use skep_diagnosis::{Finding, Severity};
-use skep_proto::skep::{DaemonState, GetStatusRequest};
-
-pub use machine::Machine;
-
-use super::inventory::Inventory;
-use crate::{
+use skep_ctl_base::{
     connect::Connection,
     errors::Failure,
     findings::print,
     output::{Format, Output},
 };
+use skep_ctl_operations::machine::Machine;
+use skep_diagnosis::{Finding, Severity};
+use skep_proto::skep::{DaemonState, GetStatusRequest};
+
+use crate::inventory::Inventory;
 
 /// What is looked at in the swarm.
 const SWARM_CHECKS: &[fn(&Inventory) -> Vec<Finding>] = &[
@@ -82,7 +79,7 @@ pub struct Check {
 
 impl Check {
     /// Prints the findings. `socket` is that of skepd, which need not run.
-    pub async fn run(self, socket: &Path, timeout: Duration) -> Result<(), Failure> {
+    pub(crate) async fn run(self, socket: &Path, timeout: Duration) -> Result<(), Failure> {
         let connection = match self.swarm_socket {
             Some(path) => Connection::open_stock(&path, timeout).await?,
             None => match skep_manager(socket, timeout).await {

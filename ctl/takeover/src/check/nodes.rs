@@ -1,15 +1,13 @@
 //! The nodes: those that miss the takeover, and engines that nobody has tried with Skep.
 
-use skep_proto::swarmkit::{Node, node_status::State};
-
-use crate::{
-    objects::Stored as _,
-    takeover::inventory::{Inventory, engine_version, is_skep},
-};
+use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
     Finding, Severity,
     finding::{command, counted, shortened},
 };
+use skep_proto::swarmkit::{Node, node_status::State};
+
+use crate::inventory::{Inventory, engine_version, is_skep};
 
 /// The oldest engine that joins Skep in its tests, as year or major version and minor version.
 const OLDEST_TRIED: (u32, u32) = (20, 10);
@@ -86,7 +84,7 @@ fn version(text: &str) -> Option<(u32, u32)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::takeover::check::samples::{Sample, brief};
+    use crate::check::samples::{Sample, brief};
 
     #[test]
     fn nodes_that_would_miss_the_new_managers_are_found() {

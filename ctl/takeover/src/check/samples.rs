@@ -8,7 +8,7 @@ use skep_proto::swarmkit::{
     raft_member_status::Reachability,
 };
 
-use crate::takeover::inventory::Inventory;
+use crate::inventory::Inventory;
 
 /// Seconds since 1970 at which the samples are looked at.
 pub const NOW: u64 = 1_800_000_000;

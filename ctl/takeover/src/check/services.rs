@@ -1,12 +1,13 @@
 //! Services that are changing.
 
-use skep_proto::swarmkit::{Service, update_status::UpdateState};
-
-use crate::{objects::Stored as _, takeover::inventory::Inventory};
+use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
     Finding, Severity,
     finding::{command, counted, shortened},
 };
+use skep_proto::swarmkit::{Service, update_status::UpdateState};
+
+use crate::inventory::Inventory;
 
 /// An update goes on under another leader, but what it has seen of failures so far may be lost with a stock one.
 pub fn updates(inventory: &Inventory) -> Vec<Finding> {
@@ -38,7 +39,7 @@ mod tests {
     use skep_proto::swarmkit::UpdateStatus;
 
     use super::*;
-    use crate::takeover::check::samples::{Sample, brief};
+    use crate::check::samples::{Sample, brief};
 
     #[test]
     fn updates_that_are_not_over_are_found() {

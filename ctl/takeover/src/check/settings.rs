@@ -1,10 +1,11 @@
 //! Settings of the swarm that ask something of whoever runs the new managers.
 
-use crate::takeover::inventory::Inventory;
 use skep_diagnosis::{
     Finding, Severity,
     finding::{command, counted, shortened},
 };
+
+use crate::inventory::Inventory;
 
 /// Managers that others sign for have to reach them.
 pub fn external_cas(inventory: &Inventory) -> Vec<Finding> {
@@ -42,7 +43,7 @@ mod tests {
     use skep_proto::swarmkit::{CaConfig, EncryptionConfig, ExternalCa};
 
     use super::*;
-    use crate::takeover::check::samples::Sample;
+    use crate::check::samples::Sample;
 
     #[test]
     fn what_a_new_manager_needs_is_said() {

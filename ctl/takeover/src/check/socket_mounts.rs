@@ -1,9 +1,8 @@
 //! Containers that would keep the engine's socket, which answers no swarm calls after the takeover.
 
+use skep_ctl_base::connect::Connection;
 use skep_diagnosis::{Finding, Severity, socket_mounts as rule};
 use skep_proto::skep::{DiagnoseRequest, DiagnosisManager};
-
-use crate::connect::Connection;
 
 const ADVICE: &str = "If they need swarm calls, remove the cause now, or restart them after the takeover. \
     New tasks get Skep's socket instead of the engine's; other containers must mount it.";

@@ -1,16 +1,17 @@
 //! What stock managers do and Skep does not: docs/swarmkit.md, "Not there yet".
 
 use skep_ca::JoinToken;
+use skep_ctl_base::objects::Stored as _;
+use skep_diagnosis::{
+    Finding, Severity,
+    finding::{command, counted, shortened},
+};
 use skep_proto::{
     network::PREDEFINED_LABEL,
     swarmkit::{Driver, Network, Secret, Volume},
 };
 
-use crate::{objects::Stored as _, takeover::inventory::Inventory};
-use skep_diagnosis::{
-    Finding, Severity,
-    finding::{command, counted, shortened},
-};
+use crate::inventory::Inventory;
 
 /// Network drivers that Skep knows; no name means the first.
 const NETWORK_DRIVERS: [&str; 7] =
@@ -143,7 +144,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::takeover::check::samples::{Sample, brief, named};
+    use crate::check::samples::{Sample, brief, named};
 
     fn network(driver: &str, ipam: &str) -> Network {
         let named_driver = |name: &str| Some(Driver { name: name.into(), ..Default::default() });

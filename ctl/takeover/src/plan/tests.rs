@@ -1,7 +1,7 @@
 //! Whole ways from one place to the other, and what is done when something is missing.
 
 use super::*;
-use crate::takeover::describe::action;
+use crate::describe::action;
 
 fn node(name: &str, kind: Kind, role: NodeRole) -> Node {
     let member = (role == NodeRole::Manager).then_some(FOLLOWER);

@@ -3,6 +3,11 @@
 
 use std::{collections::BTreeSet, path::Path, time::Duration};
 
+use skep_ctl_base::{
+    errors::{Failure, one_line},
+    objects::Stored as _,
+};
+use skep_ctl_operations::machine::engine;
 use skep_diagnosis::finding::shortened;
 use skep_proto::{
     pairing::{is_managers_engine, mounts_docker_socket, partner_id},
@@ -11,15 +16,7 @@ use skep_proto::{
 };
 
 use super::Runner;
-use crate::{
-    errors::{Failure, one_line},
-    objects::Stored as _,
-    takeover::{
-        check::{constraints::constrained, engine},
-        inventory::Inventory,
-        observe::SwarmView,
-    },
-};
+use crate::{check::constraints::constrained, inventory::Inventory, observe::SwarmView};
 
 /// How long the engine of this machine gets to say what it is.
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -153,7 +150,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::takeover::check::samples::Sample;
+    use crate::check::samples::Sample;
 
     /// The manager m1 is paired, m2 is not. A proxy with the socket runs on `node`.
     fn swarm(constraints: &[&str], node: &str) -> Inventory {

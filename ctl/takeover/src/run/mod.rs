@@ -11,24 +11,24 @@ use std::{
     time::Duration,
 };
 
+use skep_ctl_base::{
+    errors::{Failure, one_line},
+    input,
+    session::Session,
+};
+use skep_ctl_operations::cluster::cluster;
 use skep_diagnosis::finding::{command, counted};
 use skep_proto::skep::GetStatusRequest;
 use tokio::time::sleep;
 
 use self::progress_timeout::{ProgressTimeout, next_commands};
-use super::{
+use crate::{
     act::{self, JoinOptions},
     baseline::{SwarmState, compare},
     describe, engine,
     observe::{Kind, Local, SwarmView, observe},
     plan::{Direction, Goal, Phase, Step, WaitCondition, forecast, next_step},
     record::{Record, RecordFile, RunLock, Wish},
-};
-use crate::{
-    cluster::cluster,
-    errors::{Failure, one_line},
-    input,
-    session::Session,
 };
 
 /// How often the swarm is looked at while something is waited for.
@@ -41,7 +41,7 @@ pub struct Options {
     #[arg(short, long)]
     pub yes: bool,
     /// Timeout for the effect of each step, and for managers that do not respond
-    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = crate::duration::duration)]
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = skep_input::duration::duration)]
     pub wait: Duration,
     /// Record of the takeover [default: /var/lib/skep-takeover/CLUSTER-ID.json]
     #[arg(long, value_name = "FILE")]

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
+use skep_ctl_base::errors::{Failure, one_line};
 use tokio::time::Instant;
 
-use crate::{
-    errors::{Failure, one_line},
-    takeover::plan::Direction,
-};
+use crate::plan::Direction;
 
 /// How to go on after a stop, and how to go back.
 pub fn next_commands(direction: Direction) -> &'static str {

@@ -1,7 +1,17 @@
 //! The beginning of a run: into the swarm, the checks, and the record with the goal and the baseline.
 
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+    findings::lines,
+    objects::{Selection, Stored as _},
+    resolve::resolve,
+    session::Session,
+};
+use skep_ctl_operations::backup::save;
 use skep_diagnosis::{Severity, finding::counted};
 use skep_proto::swarmkit::{ListTasksRequest, Node, TaskState, list_tasks_request::Filters};
+use skep_shapes::words;
 use tokio::time::sleep;
 use tonic::Code;
 
@@ -10,24 +20,14 @@ use super::{
     machines::{depends_on_roles, port_conflict},
 };
 use crate::{
-    backup::create::save,
-    connect::Connection,
-    errors::{Failure, one_line},
-    findings::lines,
-    objects::{Selection, Stored as _},
-    resolve::resolve,
-    session::Session,
-    shapes::words,
-    takeover::{
-        baseline::SwarmState,
-        check::{constraints::lift_workers_only, findings, severity_word, socket_mounts},
-        describe,
-        inventory::Inventory,
-        lost_features::lost_features,
-        observe::{Kind, Local, SwarmView},
-        plan::{Direction, Goal, Phase, Step, WaitCondition},
-        record::{Record, RecordFile, StockManager, Wish},
-    },
+    baseline::SwarmState,
+    check::{constraints::lift_workers_only, findings, severity_word, socket_mounts},
+    describe,
+    inventory::Inventory,
+    lost_features::lost_features,
+    observe::{Kind, Local, SwarmView},
+    plan::{Direction, Goal, Phase, Step, WaitCondition},
+    record::{Record, RecordFile, StockManager, Wish},
 };
 
 impl Runner {

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, hash_map::Entry};
 
+use skep_ctl_base::{connect::Connection, errors::Failure};
 use skep_proto::swarmkit::{
     Config, EndpointSpec, GenericResource, Mount, Network, NetworkAttachmentConfig,
     PlacementPreference, PortConfig, Secret, ServiceSpec, container_spec::Ulimit,
@@ -13,11 +14,7 @@ use super::{
     references::{self, look_up},
     values,
 };
-use crate::{
-    connect::Connection,
-    errors::Failure,
-    service::{options::container_of, ports::PortKey},
-};
+use crate::service::{options::container_of, ports::PortKey};
 
 /// What is to change, list by list.
 #[derive(Debug, Default)]

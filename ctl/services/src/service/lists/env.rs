@@ -5,9 +5,8 @@ use std::{
     path::PathBuf,
 };
 
+use skep_ctl_base::{errors::Failure, input};
 use skep_input::{assignment, assignments};
-
-use crate::{errors::Failure, input};
 
 /// A variable from its text; a name alone takes the value that it has here, and stays alone if it has none.
 pub fn variable(text: &str) -> Result<String, String> {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet, hash_map::Entry};
 
-use crate::input::pairs;
+use skep_ctl_base::input::pairs;
 
 /// What is added to a list, and the keys of what is removed.
 #[derive(Debug)]

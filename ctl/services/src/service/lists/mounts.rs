@@ -2,6 +2,8 @@
 
 use std::path::{Component, Path};
 
+use skep_ctl_base::input::{label, pairs};
+use skep_input::quantities::memory_bytes;
 use skep_proto::swarmkit::{
     Mount,
     mount::{
@@ -9,11 +11,7 @@ use skep_proto::swarmkit::{
     },
 };
 
-use super::super::{
-    parse::{Field, is_absolute, key_values},
-    quantities::memory_bytes,
-};
-use crate::input::{label, pairs};
+use super::super::parse::{Field, is_absolute, key_values};
 
 /// A mount from its text.
 pub fn mount(text: &str) -> Result<Mount, String> {

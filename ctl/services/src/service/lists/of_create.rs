@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use skep_ctl_base::{errors::Failure, input::label, name_arg::NameArg};
 use skep_proto::swarmkit::{
     GenericResource, Mount, NetworkAttachmentConfig, PlacementPreference, container_spec::Ulimit,
 };
@@ -14,12 +15,7 @@ use super::{
     references::{self, FileReference},
     values,
 };
-use crate::{
-    errors::Failure,
-    input::label,
-    name_arg::NameArg,
-    service::ports::{self, Published},
-};
+use crate::service::ports::{self, Published};
 
 /// Values of lists; each option may be given several times.
 #[derive(Debug, clap::Args)]
@@ -91,7 +87,7 @@ pub struct CreateLists {
 
 impl CreateLists {
     /// What was given, with what files say.
-    pub fn lists(&self) -> Result<ListChanges, Failure> {
+    pub(crate) fn lists(&self) -> Result<ListChanges, Failure> {
         // What is named on the command line replaces what a file says.
         let mut env = env::in_files(&self.env_file)?;
         env.extend(self.env.iter().cloned());

@@ -1,5 +1,6 @@
 //! The lists as `service update` takes them: values to add or change, and keys of values to remove.
 
+use skep_ctl_base::{input::label, name_arg::NameArg};
 use skep_proto::swarmkit::{
     GenericResource, Mount, NetworkAttachmentConfig, PlacementPreference, container_spec::Ulimit,
 };
@@ -12,11 +13,7 @@ use super::{
     references::{self, FileReference},
     values,
 };
-use crate::{
-    input::label,
-    name_arg::NameArg,
-    service::ports::{self, PortKey, Published},
-};
+use crate::service::ports::{self, PortKey, Published};
 
 /// Changes of lists; each option may be given several times. An option `…-add` also replaces.
 #[derive(Debug, clap::Args)]
@@ -139,7 +136,7 @@ pub struct UpdateLists {
 
 impl UpdateLists {
     /// What was given.
-    pub fn lists(&self) -> ListChanges {
+    pub(crate) fn lists(&self) -> ListChanges {
         macro_rules! change {
             ($add:ident, $remove:ident) => {
                 Change { add: self.$add.clone(), remove: self.$remove.clone() }

@@ -4,6 +4,13 @@
 
 use std::collections::HashMap;
 
+use skep_ctl_base::{
+    connect::Connection,
+    errors::Failure,
+    input::{label, pairs},
+    objects::Stored,
+    resolve::resolve,
+};
 use skep_proto::swarmkit::{
     ConfigReference, ContainerSpec, FileTarget, NetworkAttachmentConfig, RuntimeTarget,
     SecretReference, config_reference,
@@ -12,13 +19,6 @@ use skep_proto::swarmkit::{
 };
 
 use super::{super::parse::key_values, keyed::Change};
-use crate::{
-    connect::Connection,
-    errors::Failure,
-    input::{label, pairs},
-    objects::Stored,
-    resolve::resolve,
-};
 
 /// A secret or config that a container gets, and as which file.
 #[derive(Clone, Debug, PartialEq)]

@@ -2,14 +2,13 @@
 
 use std::collections::HashMap;
 
-use skep_proto::swarmkit::{LogMessage, Task, list_tasks_request::Filters};
-
-use crate::{
+use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
     output::short_id,
-    task::{self, Names},
 };
+use skep_ctl_operations::task::{self, Names};
+use skep_proto::swarmkit::{LogMessage, Task, list_tasks_request::Filters};
 
 /// How labels are written.
 #[derive(Clone, Copy, Debug)]

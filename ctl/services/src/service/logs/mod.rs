@@ -14,20 +14,20 @@ use skep_client::{
     backend::Backend,
     log_stream::{INCOMPLETE, LogStream},
 };
+use skep_ctl_base::{
+    errors::{Failure, one_line},
+    name_arg::NameArg,
+    session::Session,
+};
 use skep_proto::{
     log_notice::is_notice,
     swarmkit::{LogMessage, LogSelector, LogStream as LogStreamKind, LogSubscriptionOptions},
 };
+use skep_shapes::time_arg::{self, TimeArg};
 use tonic::Status;
 
 use self::label::{Labels, Style};
 use super::{Subject, runs, subject};
-use crate::{
-    errors::{Failure, one_line},
-    name_arg::NameArg,
-    session::Session,
-    time_arg::{self, TimeArg},
-};
 
 /// Fetch the logs of a service or task
 #[derive(Debug, clap::Args)]
@@ -72,7 +72,7 @@ pub struct Logs {
 
 impl Logs {
     /// Prints the logs as they come.
-    pub async fn run(self, session: Session) -> Result<(), Failure> {
+    pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
         let connection = session.connection;
         let mut selector = LogSelector::default();
         let service_id = match subject(&connection, &self.subject).await? {

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
+use skep_ctl_base::input::wire_duration;
+use skep_input::duration::duration;
 use skep_proto::swarmkit::{
     ContainerSpec, Privileges,
     container_spec::Isolation as WireIsolation,
@@ -10,7 +12,6 @@ use skep_proto::swarmkit::{
 };
 
 use super::super::parse::{boolean, command_words, is_absolute};
-use crate::{duration::duration, input::wire_duration};
 
 /// Options of the container.
 #[derive(Debug, clap::Args)]
@@ -72,7 +73,7 @@ pub fn command_line(text: &str) -> Result<CommandLine, String> {
 
 impl ContainerOptions {
     /// The config that the credentials are taken from.
-    pub fn credential_config(&self) -> Option<&str> {
+    pub(crate) fn credential_config(&self) -> Option<&str> {
         match &self.credential_spec {
             Some(Source::Config(name)) => Some(name),
             _ => None,
@@ -80,7 +81,7 @@ impl ContainerOptions {
     }
 
     /// Writes what was given into `container`.
-    pub fn apply(&self, container: &mut ContainerSpec) {
+    pub(crate) fn apply(&self, container: &mut ContainerSpec) {
         let set = |field: &mut String, given: &Option<String>| {
             if let Some(given) = given {
                 field.clone_from(given);

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use skep_ctl_base::{errors::Failure, input::wire_duration};
+use skep_input::duration::duration;
 use skep_proto::swarmkit::{ContainerSpec, HealthConfig};
 
 use super::super::parse::{boolean, command_words};
-use crate::{duration::duration, errors::Failure, input::wire_duration};
 
 /// Options of the health check.
 #[derive(Debug, clap::Args)]
@@ -36,7 +37,7 @@ pub struct HealthOptions {
 
 impl HealthOptions {
     /// Writes what was given into `container`.
-    pub fn apply(&self, container: &mut ContainerSpec) -> Result<(), Failure> {
+    pub(crate) fn apply(&self, container: &mut ContainerSpec) -> Result<(), Failure> {
         let asked = self.health_cmd.is_some()
             || self.health_interval.is_some()
             || self.health_retries.is_some()

@@ -1,11 +1,10 @@
 //! Options of the logging driver.
 
-use skep_proto::swarmkit::{Driver, TaskSpec};
-
-use crate::{
+use skep_ctl_base::{
     errors::Failure,
     input::{label, pairs},
 };
+use skep_proto::swarmkit::{Driver, TaskSpec};
 
 /// Options of the log driver.
 #[derive(Debug, clap::Args)]
@@ -21,7 +20,7 @@ pub struct LoggingOptions {
 
 impl LoggingOptions {
     /// Writes what was given into `task`. The driver and its options go together: both are replaced.
-    pub fn apply(&self, task: &mut TaskSpec) -> Result<(), Failure> {
+    pub(crate) fn apply(&self, task: &mut TaskSpec) -> Result<(), Failure> {
         match self.log_driver.as_deref() {
             None if self.log_opt.is_empty() => {}
             None => {

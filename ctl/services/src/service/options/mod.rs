@@ -21,7 +21,7 @@ use skep_proto::swarmkit::{
 pub use container::{CommandLine, command_line};
 pub use mode::{Mode, ModeOptions, of_kind};
 
-use crate::errors::Failure;
+use skep_ctl_base::errors::Failure;
 
 /// The options of a service's spec that hold one value each.
 #[derive(Debug, clap::Args)]
@@ -61,12 +61,12 @@ enum EndpointMode {
 
 impl Options {
     /// The config that the credentials of the container's user are taken from.
-    pub fn credential_config(&self) -> Option<&str> {
+    pub(crate) fn credential_config(&self) -> Option<&str> {
         self.container.credential_config()
     }
 
     /// Writes what was given into `spec`, whose mode is set already.
-    pub fn apply(&self, spec: &mut ServiceSpec) -> Result<(), Failure> {
+    pub(crate) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), Failure> {
         self.mode.apply(spec)?;
         self.labelled.apply(spec);
         self.update.apply(&mut spec.update);

@@ -1,11 +1,10 @@
 //! The service mode and the number of tasks.
 
 use clap::ValueEnum;
+use skep_ctl_base::errors::Failure;
 use skep_proto::swarmkit::{
     GlobalJob, GlobalService, ReplicatedJob, ReplicatedService, ServiceSpec, service_spec,
 };
-
-use crate::errors::Failure;
 
 /// Options of the number of tasks.
 #[derive(Debug, clap::Args)]
@@ -47,7 +46,7 @@ pub fn of_kind(mode: Mode, options: &ModeOptions) -> service_spec::Mode {
 
 impl ModeOptions {
     /// Writes what was given into `spec`, whose mode says what can be given.
-    pub fn apply(&self, spec: &mut ServiceSpec) -> Result<(), Failure> {
+    pub(crate) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), Failure> {
         let refused = |text: &str| Err(Failure::Usage(text.into()));
         match &mut spec.mode {
             Some(service_spec::Mode::Replicated(replicated)) => {

@@ -1,11 +1,9 @@
 //! Resource limits and reservations.
 
+use skep_input::quantities::{memory_bytes, nano_cpus};
 use skep_proto::swarmkit::{Resources, TaskSpec};
 
-use super::{
-    super::quantities::{memory_bytes, nano_cpus},
-    container_of,
-};
+use super::container_of;
 
 /// Options of resources.
 #[derive(Debug, clap::Args)]
@@ -36,7 +34,7 @@ pub struct ResourceOptions {
 
 impl ResourceOptions {
     /// Writes what was given into `task`.
-    pub fn apply(&self, task: &mut TaskSpec) {
+    pub(crate) fn apply(&self, task: &mut TaskSpec) {
         let amount = |of: &mut Option<Resources>, cpus: Option<i64>, memory: Option<i64>| {
             if cpus.is_some() || memory.is_some() {
                 let of = of.get_or_insert_with(Resources::default);

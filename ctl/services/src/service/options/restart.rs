@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
+use skep_ctl_base::input::wire_duration;
+use skep_input::duration::duration;
 use skep_proto::swarmkit::{RestartPolicy, restart_policy::RestartCondition};
-
-use crate::{duration::duration, input::wire_duration};
 
 /// Options of the restart policy.
 #[derive(Debug, clap::Args)]
@@ -34,7 +34,7 @@ enum Condition {
 
 impl RestartOptions {
     /// Writes what was given into `policy`.
-    pub fn apply(&self, policy: &mut Option<RestartPolicy>) {
+    pub(crate) fn apply(&self, policy: &mut Option<RestartPolicy>) {
         let asked = self.restart_condition.is_some()
             || self.restart_delay.is_some()
             || self.restart_max_attempts.is_some()

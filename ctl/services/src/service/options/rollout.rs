@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
+use skep_ctl_base::input::wire_duration;
+use skep_input::duration::duration;
 use skep_proto::swarmkit::{
     UpdateConfig,
     update_config::{FailureAction, UpdateOrder},
 };
-
-use crate::{duration::duration, input::wire_duration};
 
 /// Options of updates.
 #[derive(Debug, clap::Args)]
@@ -89,7 +89,7 @@ struct RolloutOptions {
 
 impl UpdateOptions {
     /// Writes what was given into `config`.
-    pub fn apply(&self, config: &mut Option<UpdateConfig>) {
+    pub(crate) fn apply(&self, config: &mut Option<UpdateConfig>) {
         let failure_action = self.update_failure_action.map(|action| match action {
             OnUpdateFailure::Pause => FailureAction::Pause,
             OnUpdateFailure::Continue => FailureAction::Continue,
@@ -109,7 +109,7 @@ impl UpdateOptions {
 
 impl RollbackOptions {
     /// Writes what was given into `config`.
-    pub fn apply(&self, config: &mut Option<UpdateConfig>) {
+    pub(crate) fn apply(&self, config: &mut Option<UpdateConfig>) {
         let failure_action = self.rollback_failure_action.map(|action| match action {
             OnRollbackFailure::Pause => FailureAction::Pause,
             OnRollbackFailure::Continue => FailureAction::Continue,

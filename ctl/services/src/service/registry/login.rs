@@ -14,11 +14,10 @@ use base64::{
     prelude::{BASE64_STANDARD, BASE64_URL_SAFE},
 };
 use serde_json::{Value, json};
+use skep_ctl_base::{errors::Failure, input};
 use skep_proto::swarmkit::container_spec::PullOptions;
 use skep_shapes::image::{DOCKER_HUB_LOGIN, ImageReference};
 use zeroize::Zeroizing;
-
-use crate::{errors::Failure, input};
 
 /// Long enough to confirm a keychain's prompt, and short enough that a helper cannot block a script.
 const HELPER_TIMEOUT: Duration = Duration::from_secs(10);

@@ -8,6 +8,8 @@ mod write;
 
 use std::time::{Duration, SystemTime};
 
+use skep_ctl_base::{connect::Connection, errors::Failure};
+use skep_ctl_operations::payloads;
 use skep_deployer::{
     Controller, FINGERPRINT_LABEL, Now, Plan, Write, names::file_name_of, payload::StoredPayload,
 };
@@ -20,8 +22,7 @@ use tokio::time::{Instant, sleep_until};
 use tonic::{Code, Status};
 
 use self::read::Listed;
-use super::{deployments::is_transient, payloads};
-use crate::{connect::Connection, errors::Failure};
+use super::deployments::is_transient;
 
 /// The shortest time between two steps that write nothing.
 const STEP_INTERVAL: Duration = Duration::from_millis(100);

@@ -2,6 +2,12 @@
 
 use std::collections::HashMap;
 
+use skep_ctl_base::{
+    connect::Connection,
+    errors::Failure,
+    objects::{Selection, Stored},
+};
+use skep_ctl_operations::task;
 use skep_deployer::{Swarm, stack_of};
 use skep_proto::{
     skep::{Deployment, DeploymentPart},
@@ -13,13 +19,7 @@ use skep_proto::{
 use skep_resources::{Typed, extension};
 use skep_store::Tables;
 
-use crate::{
-    connect::Connection,
-    errors::Failure,
-    objects::{Selection, Stored},
-    stack::list::of_stack,
-    task,
-};
+use crate::stack::list::of_stack;
 
 /// The objects of the swarm, with the deployments and the tasks of one stack.
 #[derive(Default)]

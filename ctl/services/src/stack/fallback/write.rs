@@ -1,5 +1,7 @@
 //! Sends the writes of a deployment through the Control service.
 
+use skep_ctl_base::{connect::Connection, objects::Stored as _};
+use skep_ctl_operations::payloads;
 use skep_deployer::Write;
 use skep_proto::swarmkit::{
     CreateExtensionRequest, CreateNetworkRequest, CreateResourceRequest, CreateServiceRequest,
@@ -8,11 +10,7 @@ use skep_proto::swarmkit::{
 };
 use tonic::{Code, Status};
 
-use crate::{
-    connect::Connection,
-    objects::Stored as _,
-    stack::{deployments::is_transient, payloads},
-};
+use crate::stack::deployments::is_transient;
 
 /// Makes one write.
 pub async fn send(connection: &Connection, write: &Write) -> Result<(), Status> {

@@ -4,6 +4,14 @@
 /// 200 lines.
 const BYTES_MAX: usize = 256 << 20;
 
+/// A project expands to more than [`BYTES_MAX`].
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the project expands to more than {} MiB: use fewer or smaller anchors, variables and shared files",
+    BYTES_MAX >> 20
+)]
+pub struct BudgetExceeded;
+
 /// The bytes that a project may still add.
 pub struct Budget {
     left: usize,
@@ -17,13 +25,8 @@ impl Default for Budget {
 
 impl Budget {
     /// Accounts for a copy. Call it before making the copy.
-    pub fn spend(&mut self, bytes: usize) -> Result<(), String> {
-        self.left = self.left.checked_sub(bytes).ok_or_else(|| {
-            format!(
-                "the project expands to more than {} MiB: use fewer or smaller anchors, variables and shared files",
-                BYTES_MAX >> 20
-            )
-        })?;
+    pub fn spend(&mut self, bytes: usize) -> Result<(), BudgetExceeded> {
+        self.left = self.left.checked_sub(bytes).ok_or(BudgetExceeded)?;
         Ok(())
     }
 }

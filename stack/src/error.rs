@@ -18,16 +18,16 @@ pub struct Error {
 const CAUSE_CHARS_MAX: usize = 500;
 
 impl Error {
-    pub(crate) fn at(location: &SourceLocation, cause: impl Into<String>) -> Error {
+    pub(crate) fn at(location: &SourceLocation, cause: impl Display) -> Error {
         Error::on_line(&location.file.name, location.line, cause)
     }
 
-    pub(crate) fn on_line(file: &str, line: usize, cause: impl Into<String>) -> Error {
-        Error { file: file.into(), line, cause: shortened(cause.into()) }
+    pub(crate) fn on_line(file: &str, line: usize, cause: impl Display) -> Error {
+        Error { file: file.into(), line, cause: shortened(cause.to_string()) }
     }
 
-    pub(crate) fn in_file(file: impl Into<String>, cause: impl Into<String>) -> Error {
-        Error { file: file.into(), line: 0, cause: shortened(cause.into()) }
+    pub(crate) fn in_file(file: impl Into<String>, cause: impl Display) -> Error {
+        Error { file: file.into(), line: 0, cause: shortened(cause.to_string()) }
     }
 }
 

@@ -5,6 +5,15 @@ use percent_encoding::percent_decode_str;
 use skep_ca::users::credential_digest;
 use skep_proto::skep::{GetSignInUrlRequest, SignInRequest};
 
+/// Why the query with which a browser has returned cannot complete a sign-in.
+#[derive(Debug, thiserror::Error)]
+pub enum SignInError {
+    #[error("this answer belongs to another sign-in; try again")]
+    OtherAttempt,
+    #[error("provider {provider} refused the sign-in: {reason}")]
+    Refused { provider: String, reason: String },
+}
+
 /// One sign-in. Its state, nonce and code verifier all follow from its secret.
 pub struct Attempt {
     pub provider: String,
@@ -40,17 +49,16 @@ impl Attempt {
     }
 
     /// The request that completes the sign-in, from the query with which the browser has returned.
-    pub fn sign_in_request(&self, query: &str) -> Result<SignInRequest, String> {
+    pub fn sign_in_request(&self, query: &str) -> Result<SignInRequest, SignInError> {
         if !self.is_own(query) {
-            return Err("this answer belongs to another sign-in; try again".to_owned());
+            return Err(SignInError::OtherAttempt);
         }
         let Some(code) = parameter(query, "code") else {
             let why = parameter(query, "error_description").or_else(|| parameter(query, "error"));
-            return Err(format!(
-                "provider {} refused the sign-in: {}",
-                self.provider,
-                why.unwrap_or_default()
-            ));
+            return Err(SignInError::Refused {
+                provider: self.provider.clone(),
+                reason: why.unwrap_or_default(),
+            });
         };
         Ok(SignInRequest {
             id_token: String::new(),

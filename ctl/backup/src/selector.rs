@@ -3,6 +3,7 @@
 use std::{fmt, str::FromStr};
 
 use skep_ctl_base::errors::one_line;
+use skep_input::InvalidValue;
 
 /// Kinds that can be restored, in the order in which they are: services use the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,15 +29,17 @@ pub struct Selector {
 }
 
 impl FromStr for Selector {
-    type Err = String;
+    type Err = InvalidValue;
 
-    fn from_str(text: &str) -> Result<Selector, String> {
+    fn from_str(text: &str) -> Result<Selector, InvalidValue> {
         let named = text.split_once('/').filter(|(_, name)| !name.is_empty());
         let found = named.and_then(|(kind, name)| {
             let (_, kind) = KINDS.into_iter().find(|(known, _)| *known == kind)?;
             Some(Selector { kind, name: name.to_owned() })
         });
-        found.ok_or_else(|| "write service/NAME, network/NAME, secret/NAME or config/NAME".into())
+        found.ok_or_else(|| {
+            InvalidValue::new("write service/NAME, network/NAME, secret/NAME or config/NAME")
+        })
     }
 }
 

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use skep_input::TextError;
+use skep_input::{InvalidValue, TextError};
 use zeroize::Zeroizing;
 
 use crate::errors::Failure;
@@ -102,13 +102,13 @@ pub fn answered(question: &str) -> Result<Option<bool>, Failure> {
 }
 
 /// A label, `KEY=VALUE` or `KEY`, from its text. A value may be anything; white space in a key is an error.
-pub fn label(text: &str) -> Result<String, String> {
+pub fn label(text: &str) -> Result<String, InvalidValue> {
     let key = text.split('=').next().unwrap_or_default();
     if key.is_empty() {
-        return Err("write KEY=VALUE".into());
+        return Err(InvalidValue::new("write KEY=VALUE"));
     }
     if key.contains(char::is_whitespace) {
-        return Err(format!("whitespace in the key '{key}': write KEY=VALUE"));
+        return Err(InvalidValue::new(format!("whitespace in the key '{key}': write KEY=VALUE")));
     }
     Ok(text.to_owned())
 }

@@ -107,6 +107,17 @@ pub fn verdict(words: &[String]) -> Verdict {
     }
 }
 
+/// Why a command has no result. The page shows the message.
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    #[error("cannot run the command: {0}")]
+    Start(io::Error),
+    #[error("the command panicked; report this as a bug")]
+    Panicked,
+    #[error("the output is too long for this page; run the command yourself")]
+    OutputTooLong,
+}
+
 /// What a command printed.
 #[derive(Debug, Serialize)]
 pub struct Printed {
@@ -161,7 +172,7 @@ impl Skep {
 
     /// Runs a command without checking its `verdict`. The error is a message for the page. A command that has started runs to
     /// its end even if the future is dropped, so that closing a page leaves no change half done.
-    pub async fn run(&self, words: Vec<String>) -> Result<Printed, String> {
+    pub async fn run(&self, words: Vec<String>) -> Result<Printed, RunError> {
         self.run_for(words, OnBehalfOf::default()).await
     }
 
@@ -169,19 +180,18 @@ impl Skep {
         &self,
         words: Vec<String>,
         user: OnBehalfOf,
-    ) -> Result<Printed, String> {
+    ) -> Result<Printed, RunError> {
         let permit = Arc::clone(&self.permits).acquire_owned().await;
         let (runner, (sender, result)) = (Arc::clone(&self.runner), oneshot::channel());
-        let cannot_run = |error| format!("cannot run the command: {error}");
         let thread = thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
             let _permit = permit;
             let _ = sender.send(runner(words, user));
         });
-        thread.map_err(cannot_run)?;
-        let result = result.await.map_err(|_| "the command panicked; report this as a bug")?;
-        let printed = result.map_err(cannot_run)?;
+        thread.map_err(RunError::Start)?;
+        let result = result.await.map_err(|_| RunError::Panicked)?;
+        let printed = result.map_err(RunError::Start)?;
         if printed.out.len() + printed.err.len() > OUTPUT_BYTES_MAX {
-            return Err("the output is too long for this page; run the command yourself".into());
+            return Err(RunError::OutputTooLong);
         }
         Ok(printed)
     }
@@ -195,7 +205,7 @@ mod tests {
     async fn a_command_that_panics_fails_alone() {
         let skep = Skep::with_runner(|words| Ok(Printed::new(Some(0), words[0].as_bytes(), b"")));
         for _ in 0..=COMMANDS_MAX {
-            assert!(skep.run(Vec::new()).await.unwrap_err().contains("panicked"));
+            assert!(skep.run(Vec::new()).await.unwrap_err().to_string().contains("panicked"));
         }
         assert_eq!(skep.run(vec!["info".into()]).await.unwrap().out, "info");
     }

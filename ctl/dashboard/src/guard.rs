@@ -11,7 +11,7 @@ use rustls::{
     pki_types::{CertificateDer, ServerName},
     server::ParsedCertificate,
 };
-
+use skep_input::InvalidValue;
 use skep_listener::Peer;
 
 use crate::reply::Refusal;
@@ -42,9 +42,9 @@ impl PublicUrl {
 }
 
 impl FromStr for PublicUrl {
-    type Err = &'static str;
+    type Err = InvalidValue;
 
-    fn from_str(text: &str) -> Result<PublicUrl, &'static str> {
+    fn from_str(text: &str) -> Result<PublicUrl, InvalidValue> {
         let text = text.trim().trim_end_matches('/').to_ascii_lowercase();
         let parts = text
             .split_once("://")
@@ -61,7 +61,9 @@ impl FromStr for PublicUrl {
                     .ok()?,
             })
         });
-        parsed.ok_or("write a URL without a path, such as https://swarm.example.org")
+        parsed.ok_or_else(|| {
+            InvalidValue::new("write a URL without a path, such as https://swarm.example.org")
+        })
     }
 }
 

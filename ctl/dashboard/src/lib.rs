@@ -20,6 +20,6 @@ mod sign_in;
 mod user;
 
 pub use access::{Access, Password, PasswordError};
-pub use command::{Printed, Skep};
+pub use command::{Printed, RunError, Skep};
 pub use guard::{Hosts, PublicUrl};
 pub use routes::{Dashboard, Options};

@@ -183,7 +183,8 @@ async fn run(
     match context.skep.run_for(words, browser.on_behalf_of()).await {
         Ok(printed) => Json(printed).into_response(),
         Err(error) => {
-            (StatusCode::INTERNAL_SERVER_ERROR, Json(json!({ "error": error }))).into_response()
+            (StatusCode::INTERNAL_SERVER_ERROR, Json(json!({ "error": error.to_string() })))
+                .into_response()
         }
     }
 }

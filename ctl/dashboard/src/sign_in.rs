@@ -219,7 +219,9 @@ pub async fn sign_in(
                 redirect_uri: browser.redirect_uri(&context),
                 secret: secret.to_owned(),
             };
-            let request = attempt.sign_in_request(&query).map_err(Status::unauthenticated)?;
+            let request = attempt
+                .sign_in_request(&query)
+                .map_err(|error| Status::unauthenticated(error.to_string()))?;
             let token = browser.client(&context, None).sign_in(request).await?.into_inner().token;
             start_for_user(&context, token.parse().map_err(Status::internal)?).await?
         }

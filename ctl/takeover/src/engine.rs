@@ -40,7 +40,10 @@ pub async fn remove_node(socket: &Path, id: &str) -> Result<(), Failure> {
 async fn ask(socket: &Path, method: Method, path: &str) -> Result<Value, Failure> {
     let answer = request(socket, method, path).await.map_err(|why| {
         let socket = socket.display();
-        Failure::Invalid(format!("cannot reach the Docker Engine at {socket}: {}", one_line(&why)))
+        Failure::Invalid(format!(
+            "cannot reach the Docker Engine at {socket}: {}",
+            one_line(&why.to_string())
+        ))
     })?;
     Ok(serde_json::from_slice(&answer).unwrap_or_default())
 }

@@ -64,7 +64,8 @@ impl Client {
         };
         let (shared, name) = (Arc::clone(settings), registry.to_owned());
         let certificates = tokio::task::spawn_blocking(move || shared.certificates(&name)).await;
-        let certificates = certificates.map_err(|e| failed(e.to_string()))?.map_err(failed)?;
+        let certificates =
+            certificates.map_err(|e| failed(e.to_string()))?.map_err(|e| failed(e.to_string()))?;
 
         let mut builder = reqwest::Client::builder()
             .user_agent(concat!("skep/", env!("CARGO_PKG_VERSION")))
@@ -77,7 +78,7 @@ impl Client {
             builder = builder.identity(identity);
         }
         if !is_loopback {
-            let proxies = settings.proxies().map_err(failed)?;
+            let proxies = settings.proxies().map_err(|e| failed(e.to_string()))?;
             builder = proxies.into_iter().fold(builder, reqwest::ClientBuilder::proxy);
         }
         let http = builder.build().map_err(|error| failed(root_cause(&error)))?;

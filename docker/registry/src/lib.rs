@@ -98,7 +98,9 @@ impl Registry {
         let failed = |why: String| RegistryError::unreachable(&self.name, why);
         let folder = self.config_folder.clone();
         let settings = tokio::task::spawn_blocking(move || Settings::read(&folder)).await;
-        let settings = Arc::new(settings.map_err(|e| failed(e.to_string()))?.map_err(failed)?);
+        let settings = Arc::new(
+            settings.map_err(|e| failed(e.to_string()))?.map_err(|e| failed(e.to_string()))?,
+        );
         let (host, mirror_urls) = match self.name.as_str() {
             DOCKER_HUB => (DOCKER_HUB_HOST, settings.mirrors()),
             host => (host, Vec::new()),

@@ -76,8 +76,8 @@ struct Part {
 
 impl Manifest {
     /// Reads a manifest.
-    pub fn read(body: &[u8]) -> Result<Manifest, String> {
-        serde_json::from_slice(body).map_err(|error| format!("the manifest is invalid: {error}"))
+    pub fn read(body: &[u8]) -> serde_json::Result<Manifest> {
+        serde_json::from_slice(body)
     }
 
     /// Returns the media type in the manifest, or else the `Content-Type` of the response.

@@ -57,7 +57,9 @@ impl<'a> Repository<'a> {
             Some(_) => return Err(RegistryError::invalid(&url, "the manifest has another digest")),
             None => digest_of("sha256", &body).unwrap_or_default(),
         };
-        let manifest = Manifest::read(&body).map_err(|why| RegistryError::invalid(&url, why))?;
+        let manifest = Manifest::read(&body).map_err(|error| {
+            RegistryError::invalid(&url, format!("the manifest is invalid: {error}"))
+        })?;
         let kind = manifest.kind(headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()));
         let platforms = match manifest.config() {
             None => manifest.platforms(),

@@ -26,6 +26,20 @@ pub fn engine_folder() -> PathBuf {
     named.map_or_else(|| DEFAULT_FOLDER.into(), PathBuf::from)
 }
 
+/// Why the engine's settings cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum SettingsError {
+    #[error("cannot read {}: {cause}", path.display())]
+    Unreadable { path: PathBuf, cause: io::Error },
+    #[error("cannot read {}: {cause}", path.display())]
+    InvalidJson { path: PathBuf, cause: serde_json::Error },
+    /// The message omits the URL, which may contain a password.
+    #[error("invalid proxy URL; check HTTPS_PROXY, HTTP_PROXY and daemon.json")]
+    InvalidProxy,
+    #[error("{} and its .key file are not a PEM certificate and key", .0.display())]
+    InvalidIdentity(PathBuf),
+}
+
 /// The settings in a configuration folder.
 pub struct Settings {
     folder: PathBuf,
@@ -56,13 +70,14 @@ pub struct Certificates {
 
 impl Settings {
     /// Reads `daemon.json`. A file that is missing, or that only root may read, gives the defaults. Blocks.
-    pub fn read(folder: &Path) -> Result<Settings, String> {
+    pub fn read(folder: &Path) -> Result<Settings, SettingsError> {
         let path = folder.join("daemon.json");
         let file = match fs::read(&path) {
             Ok(text) if text.trim_ascii().is_empty() => DaemonFile::default(),
             Ok(text) => {
                 let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
-                serde_json::from_slice(text).map_err(|error| unreadable(&path, error))?
+                serde_json::from_slice(text)
+                    .map_err(|cause| SettingsError::InvalidJson { path, cause })?
             }
             Err(error) if is_absent(&error) => DaemonFile::default(),
             Err(error) => return Err(unreadable(&path, error)),
@@ -90,7 +105,7 @@ impl Settings {
     }
 
     /// Returns the proxies. As in the engine, a value in `daemon.json` overrides its environment variable.
-    pub fn proxies(&self) -> Result<Vec<Proxy>, String> {
+    pub fn proxies(&self) -> Result<Vec<Proxy>, SettingsError> {
         let Proxies { http_proxy, https_proxy, no_proxy } =
             self.file.proxies.clone().unwrap_or_default();
         let value = |configured: String, name: &str| {
@@ -100,15 +115,17 @@ impl Settings {
         let exceptions = value(no_proxy, "NO_PROXY").and_then(|list| NoProxy::from_string(&list));
         let http = value(http_proxy, "HTTP_PROXY").map(Proxy::http);
         let https = value(https_proxy, "HTTPS_PROXY").map(Proxy::https);
-        // The error omits the URL, which may contain a password.
-        let invalid = "invalid proxy URL; check HTTPS_PROXY, HTTP_PROXY and daemon.json";
         let proxies = http.into_iter().chain(https);
-        proxies.map(|proxy| Ok(proxy.or(Err(invalid))?.no_proxy(exceptions.clone()))).collect()
+        proxies
+            .map(|proxy| {
+                Ok(proxy.or(Err(SettingsError::InvalidProxy))?.no_proxy(exceptions.clone()))
+            })
+            .collect()
     }
 
     /// Reads the CAs of this machine, and from `certs.d/REGISTRY` further CAs (`*.crt`) and the first client certificate
     /// (`NAME.cert` with `NAME.key`). Blocks.
-    pub fn certificates(&self, registry: &str) -> Result<Certificates, String> {
+    pub fn certificates(&self, registry: &str) -> Result<Certificates, SettingsError> {
         let folder = self.folder.join("certs.d").join(registry);
         let mut files: Vec<PathBuf> = match fs::read_dir(&folder) {
             Ok(entries) => entries.flatten().map(|entry| entry.path()).collect(),
@@ -131,15 +148,13 @@ impl Settings {
     }
 }
 
-fn identity(certificate: &Path) -> Result<Identity, String> {
+fn identity(certificate: &Path) -> Result<Identity, SettingsError> {
     let (chain, key) = (read(certificate)?, read(&certificate.with_extension("key"))?);
     let pem = Zeroizing::new([&chain[..], b"\n", &key[..]].concat());
-    Identity::from_pem(&pem).map_err(|_| {
-        format!("{} and its .key file are not a PEM certificate and key", certificate.display())
-    })
+    Identity::from_pem(&pem).map_err(|_| SettingsError::InvalidIdentity(certificate.to_owned()))
 }
 
-fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
+fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, SettingsError> {
     fs::read(path).map(Zeroizing::new).map_err(|error| unreadable(path, error))
 }
 
@@ -147,6 +162,6 @@ fn is_absent(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied)
 }
 
-fn unreadable(path: &Path, error: impl std::fmt::Display) -> String {
-    format!("cannot read {}: {error}", path.display())
+fn unreadable(path: &Path, cause: io::Error) -> SettingsError {
+    SettingsError::Unreadable { path: path.to_owned(), cause }
 }

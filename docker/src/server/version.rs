@@ -98,9 +98,9 @@ mod tests {
 
     use super::*;
 
-    fn taken(uri: &str) -> Result<(String, ApiVersion), String> {
+    fn taken(uri: &str) -> Result<(String, ApiVersion), ApiError> {
         let mut request = Request::builder().uri(uri).body(Body::empty()).unwrap();
-        take(&mut request).map_err(|error| error.to_string())?;
+        take(&mut request)?;
         Ok((request.uri().to_string(), *request.extensions().get::<ApiVersion>().unwrap()))
     }
 
@@ -113,19 +113,24 @@ mod tests {
             ("/version", "/version", NEWEST),
             ("/volumes/x", "/volumes/x", NEWEST),
         ] {
-            assert_eq!(taken(uri), Ok((rest.to_owned(), version)));
+            assert_eq!(taken(uri).unwrap(), (rest.to_owned(), version));
         }
     }
 
     #[test]
     fn versions_out_of_range_are_refused_by_name() {
         assert_eq!(
-            taken("/v1.99/info").unwrap_err(),
+            taken("/v1.99/info").unwrap_err().to_string(),
             "client version 1.99 is too new. Maximum supported API version is 1.56"
         );
-        assert!(taken("/v1.10/info").unwrap_err().starts_with("client version 1.10 is too old."));
+        assert!(
+            taken("/v1.10/info")
+                .unwrap_err()
+                .to_string()
+                .starts_with("client version 1.10 is too old.")
+        );
         assert!(taken("/v99999999999999.1/info").is_err());
-        assert!(taken("/v1.56.1/info").unwrap_err().contains("1.56.1 is too new"));
+        assert!(taken("/v1.56.1/info").unwrap_err().to_string().contains("1.56.1 is too new"));
         assert_eq!(taken("/v1.41.1/info").unwrap().1, ApiVersion(41));
     }
 }

@@ -3,26 +3,30 @@
 //! A value is what stands behind the first `=`, with its quotes and its white space, as for a stock engine. A name with white
 //! space in it is never meant: it comes from `export A=1`, `A = 1` or `A: 1`.
 
+use crate::InvalidValue;
+
 /// Finds the value of a name that stands alone.
-pub type Lookup<'l> = &'l dyn Fn(&str) -> Result<Option<String>, String>;
+pub type Lookup<'l> = &'l dyn Fn(&str) -> Result<Option<String>, InvalidValue>;
 
 /// A variable from its text; a name alone takes the value that `lookup` finds, and stays alone if there is none.
-pub fn assignment(text: &str, lookup: Lookup) -> Result<String, String> {
+pub fn assignment(text: &str, lookup: Lookup) -> Result<String, InvalidValue> {
     let (name, value) = match text.split_once('=') {
         Some((name, value)) => (name, Some(value)),
         None => (text, None),
     };
     if name.is_empty() {
-        return Err("missing name: write NAME=VALUE".into());
+        return Err(InvalidValue::new("missing name: write NAME=VALUE"));
     }
     if name.starts_with("export ") {
-        return Err("write NAME=VALUE without 'export'".into());
+        return Err(InvalidValue::new("write NAME=VALUE without 'export'"));
     }
     if value.is_none() && name.contains([':', ' ', '\t']) {
-        return Err(format!("missing '=' in '{name}': write NAME=VALUE"));
+        return Err(InvalidValue::new(format!("missing '=' in '{name}': write NAME=VALUE")));
     }
     if name.contains(char::is_whitespace) {
-        return Err(format!("whitespace in the name '{name}': write NAME=VALUE"));
+        return Err(InvalidValue::new(format!(
+            "whitespace in the name '{name}': write NAME=VALUE"
+        )));
     }
     match value {
         Some(_) => Ok(text.to_owned()),
@@ -33,16 +37,24 @@ pub fn assignment(text: &str, lookup: Lookup) -> Result<String, String> {
     }
 }
 
-/// The variables in the text of a file: a line for each, `#` for comments. A name that has no value is left out. The error
-/// has the number of its line.
-pub fn assignments(text: &str, lookup: Lookup) -> Result<Vec<String>, (usize, String)> {
+/// A line of a file that is not a valid assignment.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {number}: {cause}")]
+pub struct InvalidLine {
+    /// The line number, counted from 1.
+    pub number: usize,
+    pub cause: InvalidValue,
+}
+
+/// The variables in the text of a file: a line for each, `#` for comments. A name that has no value is left out.
+pub fn assignments(text: &str, lookup: Lookup) -> Result<Vec<String>, InvalidLine> {
     let mut found = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
         let line = line.trim_start();
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let assignment = assignment(line, lookup).map_err(|why| (number, why))?;
+        let assignment = assignment(line, lookup).map_err(|cause| InvalidLine { number, cause })?;
         if assignment.contains('=') {
             found.push(assignment);
         }
@@ -84,8 +96,11 @@ mod tests {
             ("=1", "missing name: write NAME=VALUE"),
         ] {
             let text = format!("# ours\nX=1\n{line}\n");
-            assert_eq!(assignments(&text, &|_| Ok(None)), Err((3, why.to_owned())));
-            assert_eq!(assignment(line, &|_| Ok(None)), Err(why.to_owned()));
+            assert_eq!(
+                assignments(&text, &|_| Ok(None)),
+                Err(InvalidLine { number: 3, cause: InvalidValue::new(why) })
+            );
+            assert_eq!(assignment(line, &|_| Ok(None)), Err(InvalidValue::new(why)));
         }
     }
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::InvalidValue;
+
 /// Units and their length in nanoseconds: Go's, and longer ones, which Docker does not know. `M` is none of them: it would be
 /// minutes to some and months to others.
 const UNITS: [(&[&str], f64); 10] = [
@@ -18,8 +20,8 @@ const UNITS: [(&[&str], f64); 10] = [
 ];
 
 /// A duration as Docker's command line takes it, such as `1h30m`, `1.5s`, `500ms` or `0`; also in days and longer units.
-pub fn duration(text: &str) -> Result<Duration, String> {
-    let refused = || "write a duration such as 10s, 1m30s or 500ms".to_owned();
+pub fn duration(text: &str) -> Result<Duration, InvalidValue> {
+    let refused = || InvalidValue::new("write a duration such as 10s, 1m30s or 500ms");
     let text = text.strip_prefix('+').unwrap_or(text);
     if text == "0" {
         return Ok(Duration::ZERO);
@@ -36,7 +38,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
         let (unit, after) = after.split_at(end);
         let unit = unit.trim();
         if unit == "M" {
-            return Err("ambiguous unit 'M': write 1m for a minute or 1month".into());
+            return Err(InvalidValue::new("ambiguous unit 'M': write 1m for a minute or 1month"));
         }
         let scale = UNITS.iter().find(|(names, _)| names.contains(&unit)).ok_or_else(refused)?.1;
         nanos += number.parse::<f64>().map_err(|_| refused())? * scale;
@@ -44,7 +46,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     }
     // Go's durations end at 2^63 nanoseconds.
     if nanos >= i64::MAX as f64 {
-        return Err("duration too long".into());
+        return Err(InvalidValue::new("duration too long"));
     }
     Ok(Duration::from_nanos(nanos.round() as u64))
 }

@@ -13,7 +13,7 @@ pub mod quantities;
 mod text;
 mod variables;
 
-pub use assignments::{assignment, assignments};
+pub use assignments::{InvalidLine, assignment, assignments};
 pub use invalid_value::InvalidValue;
 pub use key::{
     JOIN_TOKEN_PREFIX, UNLOCK_KEY_PREFIX, find_key, key_line, read_key, read_line,

@@ -1,7 +1,9 @@
 //! Amounts as operators write them: `0.5` processors, `512m` of memory.
 
+use crate::InvalidValue;
+
 /// Processors, such as `0.5` or `1/2`, in billionths.
-pub fn nano_cpus(text: &str) -> Result<i64, String> {
+pub fn nano_cpus(text: &str) -> Result<i64, InvalidValue> {
     let number = |text: &str| text.parse::<f64>().map_err(|_| refused_cpus());
     let count = match text.split_once('/') {
         Some((of, parts)) => number(of)? / number(parts)?,
@@ -13,17 +15,17 @@ pub fn nano_cpus(text: &str) -> Result<i64, String> {
     }
     // Nothing at all would be no limit.
     if nano.round() == 0.0 && count > 0.0 {
-        return Err("value too small: the minimum is 1e-9".into());
+        return Err(InvalidValue::new("value too small: the minimum is 1e-9"));
     }
     Ok(nano.round() as i64)
 }
 
-fn refused_cpus() -> String {
-    "write a number of CPUs, such as 0.5".into()
+fn refused_cpus() -> InvalidValue {
+    InvalidValue::new("write a number of CPUs, such as 0.5")
 }
 
 /// Memory, such as `512m` or `2g`, in bytes: k, m, g, t and p are powers of 1024, as in Docker.
-pub fn memory_bytes(text: &str) -> Result<i64, String> {
+pub fn memory_bytes(text: &str) -> Result<i64, InvalidValue> {
     let lower = text.trim().to_ascii_lowercase();
     let digits = lower.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let shift = match &lower[digits.len()..] {
@@ -33,12 +35,13 @@ pub fn memory_bytes(text: &str) -> Result<i64, String> {
         "g" | "gb" | "gi" | "gib" => 30,
         "t" | "tb" | "ti" | "tib" => 40,
         "p" | "pb" | "pi" | "pib" => 50,
-        _ => return Err("write a number and b, k, m, g, t or p, such as 512m".into()),
+        _ => return Err(InvalidValue::new("write a number and b, k, m, g, t or p, such as 512m")),
     };
-    let count: f64 = digits.trim().parse().map_err(|_| "write an amount such as 512m")?;
+    let count: f64 =
+        digits.trim().parse().map_err(|_| InvalidValue::new("write an amount such as 512m"))?;
     let bytes = count * (1u64 << shift) as f64;
     if !(bytes >= 0.0 && bytes < i64::MAX as f64) {
-        return Err("invalid amount of memory".into());
+        return Err(InvalidValue::new("invalid amount of memory"));
     }
     Ok(bytes as i64)
 }

@@ -48,7 +48,7 @@ pub(crate) fn items(template: &str, is_strict: bool) -> Result<Vec<Item<'_>>, Er
                 closed
             }),
         };
-        (rest, trims_start) = closed.map_err(|text| Error { at, kind: ErrorKind::syntax(text) })?;
+        (rest, trims_start) = closed.map_err(|kind| Error { at, kind })?;
     }
     if !rest.is_empty() {
         items.push(Item::Text(Text { text: rest, trims_start, trims_end: false }));
@@ -68,13 +68,15 @@ fn close(rest: &str) -> Option<Closed<'_>> {
     }
 }
 
-fn comment(text: &str, is_strict: bool) -> Result<Closed<'_>, &'static str> {
-    let (_, after) = text.split_once("*/").ok_or("unclosed comment")?;
+fn comment(text: &str, is_strict: bool) -> Result<Closed<'_>, ErrorKind> {
+    let (_, after) = text.split_once("*/").ok_or_else(|| ErrorKind::syntax("unclosed comment"))?;
     let is_allowed = !is_strict || after.starts_with("}}") || after.starts_with(" -}}");
-    close(after).filter(|_| is_allowed).ok_or("comment ends before closing delimiter")
+    close(after)
+        .filter(|_| is_allowed)
+        .ok_or_else(|| ErrorKind::syntax("comment ends before closing delimiter"))
 }
 
-fn action(mut rest: &str, is_strict: bool) -> Result<(Vec<Token<'_>>, Closed<'_>), &'static str> {
+fn action(mut rest: &str, is_strict: bool) -> Result<(Vec<Token<'_>>, Closed<'_>), ErrorKind> {
     let mut tokens = Vec::new();
     loop {
         if let Some(closed) = close(rest) {
@@ -89,15 +91,15 @@ fn action(mut rest: &str, is_strict: bool) -> Result<(Vec<Token<'_>>, Closed<'_>
             matches!(token, Token::Literal(_) | Token::Word(_) | Token::Variable(_));
         let follows_operand = !matches!(tokens.last(), None | Some(Token::Space | Token::Punct(_)));
         if is_strict && starts_operand && follows_operand {
-            return Err("two operands without a space between them");
+            return Err(ErrorKind::syntax("two operands without a space between them"));
         }
         tokens.push(token);
         rest = after;
     }
 }
 
-fn token(rest: &str, is_strict: bool) -> Result<(Token<'_>, &str), &'static str> {
-    let Some(first) = rest.chars().next() else { return Err("unclosed action") };
+fn token(rest: &str, is_strict: bool) -> Result<(Token<'_>, &str), ErrorKind> {
+    let Some(first) = rest.chars().next() else { return Err(ErrorKind::syntax("unclosed action")) };
     for punct in [":=", "=", "|", "(", ")", ","] {
         if let Some(after) = rest.strip_prefix(punct) {
             return Ok((Token::Punct(punct), after));
@@ -107,7 +109,9 @@ fn token(rest: &str, is_strict: bool) -> Result<(Token<'_>, &str), &'static str>
         '"' => quoted(rest, '"', "unterminated quoted string"),
         '\'' => quoted(rest, '\'', "unterminated character constant"),
         '`' => {
-            let len = rest[1..].find('`').ok_or("unterminated raw quoted string")?;
+            let len = rest[1..]
+                .find('`')
+                .ok_or_else(|| ErrorKind::syntax("unterminated raw quoted string"))?;
             Ok(literal(rest, len + 2))
         }
         '.' if !is_strict || !rest[1..].starts_with(|c: char| c.is_ascii_digit()) => {
@@ -123,7 +127,7 @@ fn token(rest: &str, is_strict: bool) -> Result<(Token<'_>, &str), &'static str>
             let (name, after) = word(rest);
             Ok((Token::Word(name), after))
         }
-        _ => Err("unexpected character in an action"),
+        _ => Err(ErrorKind::syntax("unexpected character in an action")),
     }
 }
 
@@ -139,7 +143,7 @@ fn quoted<'a>(
     rest: &'a str,
     quote: char,
     unterminated: &'static str,
-) -> Result<(Token<'a>, &'a str), &'static str> {
+) -> Result<(Token<'a>, &'a str), ErrorKind> {
     let mut escaped = false;
     for (at, c) in rest.char_indices().skip(1) {
         match c {
@@ -150,10 +154,10 @@ fn quoted<'a>(
             _ => {}
         }
     }
-    Err(unterminated)
+    Err(ErrorKind::syntax(unterminated))
 }
 
-fn number(rest: &str) -> Result<(Token<'_>, &str), &'static str> {
+fn number(rest: &str) -> Result<(Token<'_>, &str), ErrorKind> {
     let sign = usize::from(rest.starts_with(['+', '-']));
     let mut end = sign;
     let bytes = rest.as_bytes();
@@ -166,7 +170,11 @@ fn number(rest: &str) -> Result<(Token<'_>, &str), &'static str> {
         }
         end += 1;
     }
-    if is_number(&rest[sign..end]) { Ok(literal(rest, end)) } else { Err("bad number syntax") }
+    if is_number(&rest[sign..end]) {
+        Ok(literal(rest, end))
+    } else {
+        Err(ErrorKind::syntax("bad number syntax"))
+    }
 }
 
 /// Whether Go reads a text without a sign as a number.

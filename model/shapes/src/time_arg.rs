@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use jiff::{civil::DateTime, tz::TimeZone};
-use skep_input::duration::duration;
+use skep_input::{InvalidValue, duration::duration};
 use skep_proto::prost_types::Timestamp;
 
 /// A point in time as it was typed.
@@ -21,11 +21,11 @@ const DATE_LEN: usize = 10;
 
 /// Parses what Docker takes: RFC 3339, also without seconds, minutes or time of day; Unix seconds; or a duration before now. A
 /// time without a zone is local.
-pub fn parse(text: &str) -> Result<TimeArg, String> {
+pub fn parse(text: &str) -> Result<TimeArg, InvalidValue> {
     parse_in(text, &TimeZone::system())
 }
 
-fn parse_in(text: &str, local: &TimeZone) -> Result<TimeArg, String> {
+fn parse_in(text: &str, local: &TimeZone) -> Result<TimeArg, InvalidValue> {
     let text = text.trim();
     // A number without a unit is Unix time: 0 is the epoch, not now.
     if let Some(at) = unix(text) {
@@ -41,8 +41,8 @@ fn parse_in(text: &str, local: &TimeZone) -> Result<TimeArg, String> {
     let at = match with_time_of_day(text).parse::<jiff::Timestamp>() {
         Ok(at) => at,
         Err(_) => {
-            let civil: DateTime = text.parse().map_err(|_| invalid)?;
-            civil.to_zoned(local.clone()).map_err(|_| invalid)?.timestamp()
+            let civil: DateTime = text.parse().map_err(|_| InvalidValue::new(invalid))?;
+            civil.to_zoned(local.clone()).map_err(|_| InvalidValue::new(invalid))?.timestamp()
         }
     };
     Ok(TimeArg::At(Timestamp { seconds: at.as_second(), nanos: at.subsec_nanosecond() }))

@@ -102,10 +102,9 @@ mod tests {
     use super::*;
     use crate::tree::{File, parse};
 
-    fn checked(text: &str) -> Result<(), String> {
+    fn checked(text: &str) -> Result<(), Error> {
         let file = Arc::new(File { name: "compose.yaml".into(), folder: "/".into() });
         check(&parse(text, &file, &mut Default::default()).unwrap()[0])
-            .map_err(|error| error.to_string())
     }
 
     #[test]
@@ -132,7 +131,7 @@ mod tests {
                 "compose.yaml:1: web: a service outside of 'services': indent it there",
             ),
         ] {
-            assert_eq!(checked(text), Err(error.to_owned()));
+            assert_eq!(checked(text).unwrap_err().to_string(), error);
         }
     }
 

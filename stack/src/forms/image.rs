@@ -1,5 +1,7 @@
 //! Names of images.
 
+use skep_input::InvalidValue;
+
 /// The default registry.
 const DOCKER_HUB: &str = "docker.io/";
 /// The namespace of Docker's official images.
@@ -7,8 +9,8 @@ const OFFICIAL: &str = "library/";
 const TAG_LENGTH_MAX: usize = 128;
 
 /// The name as Docker sends it: with a tag, and without the name of Docker's own registry.
-pub fn with_tag(image: &str) -> Result<String, String> {
-    let refused = |cause: &str| Err(format!("invalid image '{image}': {cause}"));
+pub fn with_tag(image: &str) -> Result<String, InvalidValue> {
+    let refused = |cause: &str| Err(InvalidValue::new(format!("invalid image '{image}': {cause}")));
     // An image ID is used as it is.
     if is_hex(image, 64) {
         return Ok(image.to_owned());
@@ -117,7 +119,7 @@ mod tests {
             ("nginx@1", "write the digest as sha256:…"),
         ] {
             let expected = format!("invalid image '{image}': {cause}");
-            assert_eq!(with_tag(image), Err(expected));
+            assert_eq!(with_tag(image), Err(InvalidValue::new(expected)));
         }
     }
 }

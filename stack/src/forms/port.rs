@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, ops::RangeInclusive};
 
+use skep_input::InvalidValue;
 use skep_proto::swarmkit::{
     PortConfig,
     port_config::{Protocol, PublishMode},
@@ -19,7 +20,7 @@ pub struct Published {
 }
 
 /// Ports from their short form, `[ADDRESS:][PUBLISHED:]TARGET[/PROTOCOL]`. A published port of 0 is chosen by the swarm.
-pub fn short(text: &str) -> Result<Published, String> {
+pub fn short(text: &str) -> Result<Published, InvalidValue> {
     let (ports, of) = text.split_once('/').unwrap_or((text, "tcp"));
     let of = if of.is_empty() { Protocol::Tcp } else { protocol(of)? };
     let (outside, target) = ports.rsplit_once(':').unwrap_or(("", ports));
@@ -35,7 +36,7 @@ pub fn short(text: &str) -> Result<Published, String> {
     let ports = match published {
         "" | "0" => targets.map(|target| port(0, target)).collect(),
         published => pair(range(published)?, targets)
-            .ok_or_else(|| format!("'{ports}': the ranges differ in length"))?
+            .ok_or_else(|| InvalidValue::new(format!("'{ports}': the ranges differ in length")))?
             .map(|(published, target)| port(published, target))
             .collect(),
     };
@@ -57,34 +58,39 @@ fn pair(
 }
 
 /// `80` or `80-82`.
-fn range(text: &str) -> Result<RangeInclusive<u32>, String> {
+fn range(text: &str) -> Result<RangeInclusive<u32>, InvalidValue> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let (first, last) = (number(first)?, number(last)?);
     if first > last {
-        return Err(format!("invalid range '{text}': the end is before the start"));
+        return Err(InvalidValue::new(format!(
+            "invalid range '{text}': the end is before the start"
+        )));
     }
     Ok(first..=last)
 }
 
 /// Parses a port number.
-pub fn number(text: &str) -> Result<u32, String> {
+pub fn number(text: &str) -> Result<u32, InvalidValue> {
     let port: Result<u16, _> = text.trim().parse();
-    port.ok().filter(|p| *p > 0).map(u32::from).ok_or_else(|| format!("invalid port '{text}'"))
+    port.ok()
+        .filter(|p| *p > 0)
+        .map(u32::from)
+        .ok_or_else(|| InvalidValue::new(format!("invalid port '{text}'")))
 }
 
 /// Parses a protocol name.
-pub fn protocol(text: &str) -> Result<Protocol, String> {
+pub fn protocol(text: &str) -> Result<Protocol, InvalidValue> {
     match text.to_ascii_lowercase().as_str() {
         "tcp" => Ok(Protocol::Tcp),
         "udp" => Ok(Protocol::Udp),
         "sctp" => Ok(Protocol::Sctp),
-        _ => Err(format!("unknown protocol '{text}': use tcp, udp or sctp")),
+        _ => Err(InvalidValue::new(format!("unknown protocol '{text}': use tcp, udp or sctp"))),
     }
 }
 
-fn parse_address(text: &str) -> Result<IpAddr, String> {
+fn parse_address(text: &str) -> Result<IpAddr, InvalidValue> {
     let inner = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
-    inner.parse().map_err(|_| format!("invalid address '{text}'"))
+    inner.parse().map_err(|_| InvalidValue::new(format!("invalid address '{text}'")))
 }
 
 /// The ports of an entry in either form.
@@ -177,7 +183,7 @@ mod tests {
             ("80/icmp", "unknown protocol 'icmp': use tcp, udp or sctp"),
             ("here:8080:80", "invalid address 'here'"),
         ] {
-            assert_eq!(short(text), Err(cause.to_owned()));
+            assert_eq!(short(text), Err(InvalidValue::new(cause)));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! An entry of a service's `tmpfs`: `TARGET[:size=64m,mode=1777,…]`.
 
-use skep_input::quantities::memory_bytes;
+use skep_input::{InvalidValue, quantities::memory_bytes};
 
 /// Options that engines apply to every tmpfs.
 const DEFAULTS: [&str; 5] = ["", "defaults", "nosuid", "nodev", "rprivate"];
@@ -19,14 +19,16 @@ pub struct Tmpfs<'t> {
     pub unsupported: Vec<&'t str>,
 }
 
-pub fn parse(text: &str) -> Result<Tmpfs<'_>, String> {
+pub fn parse(text: &str) -> Result<Tmpfs<'_>, InvalidValue> {
     let (target, options) = text.split_once(':').unwrap_or((text, ""));
     let mut tmpfs = Tmpfs { target, has_options: !options.is_empty(), ..Tmpfs::default() };
     for option in options.split(',').filter(|option| !DEFAULTS.contains(option)) {
-        let invalid = |advice: &str| format!("invalid tmpfs option '{option}': {advice}");
+        let invalid =
+            |advice: &str| InvalidValue::new(format!("invalid tmpfs option '{option}': {advice}"));
         match option.split_once('=') {
             Some(("size", size)) if !size.ends_with('%') => {
-                tmpfs.size_bytes = memory_bytes(size).map_err(|cause| invalid(&cause))?;
+                tmpfs.size_bytes =
+                    memory_bytes(size).map_err(|cause| invalid(&cause.to_string()))?;
             }
             Some(("mode", mode)) => {
                 tmpfs.mode = u32::from_str_radix(mode, 8)

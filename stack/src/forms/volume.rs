@@ -1,5 +1,7 @@
 //! The short syntax of a mount: `[SOURCE:]TARGET[:OPTIONS]`.
 
+use skep_input::InvalidValue;
+
 use crate::tree::Node;
 
 /// The parts of a short form. A drive letter of Windows is part of its path.
@@ -11,7 +13,7 @@ pub struct Short<'t> {
     pub options: Option<&'t str>,
 }
 
-pub fn short(text: &str) -> Result<Short<'_>, String> {
+pub fn short(text: &str) -> Result<Short<'_>, InvalidValue> {
     let mut parts = Vec::new();
     let mut start = 0;
     for (at, _) in text.match_indices(':') {
@@ -23,7 +25,9 @@ pub fn short(text: &str) -> Result<Short<'_>, String> {
     }
     parts.push(&text[start..]);
     if parts.iter().any(|part| part.is_empty()) {
-        return Err(format!("'{text}': write SOURCE:TARGET or SOURCE:TARGET:ro"));
+        return Err(InvalidValue::new(format!(
+            "'{text}': write SOURCE:TARGET or SOURCE:TARGET:ro"
+        )));
     }
     match parts.as_slice() {
         [target] => Ok(Short { target, ..Short::default() }),
@@ -31,7 +35,9 @@ pub fn short(text: &str) -> Result<Short<'_>, String> {
         [source, target, options] => {
             Ok(Short { source: Some(source), target, options: Some(options) })
         }
-        _ => Err(format!("'{text}': too many colons; write SOURCE:TARGET or SOURCE:TARGET:ro")),
+        _ => Err(InvalidValue::new(format!(
+            "'{text}': too many colons; write SOURCE:TARGET or SOURCE:TARGET:ro"
+        ))),
     }
 }
 

@@ -41,8 +41,8 @@ fn parse(
         let start = text.len() - rest.len();
         line += text[counted..start].matches('\n').count();
         counted = start;
-        let error = |cause: String| Error::on_line(file, line, cause);
-        let (name, value, after) = statement(rest).map_err(error)?;
+        let (name, value, after) =
+            statement(rest).map_err(|cause| Error::on_line(file, line, cause))?;
         let value = match value {
             Value::Literal(text) => Some(text),
             Value::Template(text) => {
@@ -51,7 +51,10 @@ fn parse(
             }
             Value::Inherited => {
                 let value = outer.get(name);
-                state.budget.spend(value.map_or(0, str::len)).map_err(error)?;
+                state
+                    .budget
+                    .spend(value.map_or(0, str::len))
+                    .map_err(|cause| Error::on_line(file, line, cause))?;
                 value.map(str::to_owned)
             }
         };
@@ -89,8 +92,21 @@ fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\r' | '\x0b' | '\x0c' | '\u{85}' | '\u{a0}')
 }
 
+/// Why a statement cannot be parsed.
+#[derive(Debug, thiserror::Error)]
+enum SyntaxError {
+    #[error("missing name: write NAME=VALUE")]
+    MissingName,
+    #[error("whitespace in the name '{0}': write NAME=VALUE")]
+    WhitespaceInName(String),
+    #[error("unexpected character {0:?} in a name: write NAME=VALUE")]
+    UnexpectedCharacter(char),
+    #[error("missing closing quote {0}")]
+    UnclosedQuote(char),
+}
+
 /// Parses the statement at the start of `text`. Returns its name, its value and the remaining text.
-fn statement(text: &str) -> Result<(&str, Value, &str), String> {
+fn statement(text: &str) -> Result<(&str, Value, &str), SyntaxError> {
     let text = match text.strip_prefix("export") {
         Some(rest) if rest.starts_with(|c: char| c.is_ascii_whitespace()) => {
             rest.trim_start_matches(is_blank)
@@ -101,22 +117,22 @@ fn statement(text: &str) -> Result<(&str, Value, &str), String> {
     let (name, rest) = text.split_at(text.find(|c| !in_name(c)).unwrap_or(text.len()));
     let name = name.trim_end();
     match rest.chars().next() {
-        None if name.is_empty() => Err("missing name: write NAME=VALUE".into()),
+        None if name.is_empty() => Err(SyntaxError::MissingName),
         None => Ok((name, Value::Inherited, rest)),
         Some('=' | ':' | '\n') if name.contains(' ') => {
-            Err(format!("whitespace in the name '{name}': write NAME=VALUE"))
+            Err(SyntaxError::WhitespaceInName(name.to_owned()))
         }
         Some('\n') => Ok((name, Value::Inherited, rest)),
         Some('=' | ':') => {
             let (value, rest) = value(rest[1..].trim_start_matches(is_blank))?;
             Ok((name, value, rest))
         }
-        Some(other) => Err(format!("unexpected character {other:?} in a name: write NAME=VALUE")),
+        Some(other) => Err(SyntaxError::UnexpectedCharacter(other)),
     }
 }
 
 /// Parses the value at the start of `text`. Another statement may follow a closing quote on the same line.
-fn value(text: &str) -> Result<(Value, &str), String> {
+fn value(text: &str) -> Result<(Value, &str), SyntaxError> {
     if let Some(quoted) = text.strip_prefix('\'') {
         let (value, rest) = split_quoted(quoted, '\'')?;
         return Ok((Value::Literal(value.replace("\\'", "'")), rest));
@@ -132,7 +148,7 @@ fn value(text: &str) -> Result<(Value, &str), String> {
 }
 
 /// Splits at the first `quote` that is not escaped.
-fn split_quoted(text: &str, quote: char) -> Result<(&str, &str), String> {
+fn split_quoted(text: &str, quote: char) -> Result<(&str, &str), SyntaxError> {
     let mut chars = text.char_indices();
     while let Some((at, c)) = chars.next() {
         if c == quote {
@@ -142,7 +158,7 @@ fn split_quoted(text: &str, quote: char) -> Result<(&str, &str), String> {
             chars.next();
         }
     }
-    Err(format!("missing closing quote {quote}"))
+    Err(SyntaxError::UnclosedQuote(quote))
 }
 
 /// Resolves the escapes of a double-quoted value. Unknown escapes stay as they are.
@@ -187,11 +203,10 @@ fn octal_byte(digits: &str) -> Option<u8> {
 mod tests {
     use super::*;
 
-    fn parsed(text: &str) -> Result<Values, String> {
+    fn parsed(text: &str) -> Result<Values, Error> {
         let outer = Variables::default().with_defaults([("OUTER".into(), "o".into())].into());
         let mut values = Values::new();
-        parse(".env", text, &outer, &mut values, &mut LoadState::default())
-            .map_err(|error| error.to_string())?;
+        parse(".env", text, &outer, &mut values, &mut LoadState::default())?;
         Ok(values)
     }
 
@@ -228,7 +243,7 @@ mod tests {
             ("A='\n'\nB/C=1", ".env:3: unexpected character '/' in a name: write NAME=VALUE"),
             ("A=${X:?set X}", ".env:1: A: the variable X has no value: set X"),
         ] {
-            assert_eq!(parsed(text), Err(error.to_owned()));
+            assert_eq!(parsed(text).unwrap_err().to_string(), error);
         }
     }
 }

@@ -2,6 +2,8 @@
 
 use std::{cell::RefCell, collections::HashMap, path::Path};
 
+use skep_input::{InvalidLine, InvalidValue};
+
 use super::{
     dotenv,
     read::read_text,
@@ -112,11 +114,14 @@ fn read_raw(
     let budget = RefCell::new(&mut state.budget);
     let lookup = |name: &str| {
         let value = variables.get(name);
-        budget.borrow_mut().spend(value.map_or(0, str::len))?;
+        let spent = budget.borrow_mut().spend(value.map_or(0, str::len));
+        spent.map_err(|error| InvalidValue::new(error.to_string()))?;
         Ok(value.map(str::to_owned))
     };
-    let found = skep_input::assignments(&text, &lookup)
-        .map_err(|(line, cause)| entry.refuse(format_args!("{path}:{line}: {cause}")))?;
+    let found =
+        skep_input::assignments(&text, &lookup).map_err(|InvalidLine { number, cause }| {
+            entry.refuse(format_args!("{path}:{number}: {cause}"))
+        })?;
     let pairs = found.iter().filter_map(|text| text.split_once('='));
     values.extend(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())));
     Ok(())

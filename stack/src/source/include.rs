@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     Error,
+    budget::BudgetExceeded,
     forms::Entry,
     tree::{Node, Value},
 };
@@ -88,7 +89,7 @@ fn inherit_environment(
     tree: &mut Node,
     variables: &Variables,
     state: &mut LoadState,
-) -> Result<(), String> {
+) -> Result<(), BudgetExceeded> {
     for service in services_mut(tree) {
         let environment = service.as_map_mut().and_then(|fields| fields.get_mut("environment"));
         let Some(Node { value: Value::List(items), .. }) = environment else { continue };

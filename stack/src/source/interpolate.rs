@@ -3,7 +3,7 @@
 use indexmap::IndexSet;
 use skep_input::TEXT_BYTES_MAX;
 
-use crate::budget::Budget;
+use crate::budget::{Budget, BudgetExceeded};
 
 /// Maximum nesting of variables in defaults.
 const DEPTH_MAX: usize = 16;
@@ -21,12 +21,31 @@ pub struct Interpolated {
     pub unset: IndexSet<String>,
 }
 
+/// Why the variables in a string cannot be substituted.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InterpolationError {
+    #[error("variables are nested more than {DEPTH_MAX} levels deep")]
+    TooDeep,
+    #[error("missing '}}' after '${{{start}'")]
+    Unclosed { start: String },
+    #[error("the value expands to more than {} MiB: shorten {name}", TEXT_BYTES_MAX >> 20)]
+    TooLong { name: String },
+    #[error(
+        "invalid variable '${{{text}}}': write ${{NAME}} or ${{NAME:-default}}, or $$ for a dollar sign"
+    )]
+    Invalid { text: String },
+    #[error("the variable {name} has no value: {message}")]
+    Required { name: String, message: String },
+    #[error(transparent)]
+    Budget(#[from] BudgetExceeded),
+}
+
 /// Substitutes the variables in a string. `$$` is a dollar sign, and so is a `$` that starts no variable.
 pub fn interpolate(
     text: &str,
     lookup: Lookup,
     budget: &mut Budget,
-) -> Result<Interpolated, String> {
+) -> Result<Interpolated, InterpolationError> {
     let mut interpolator = Interpolator { lookup, budget, out: Interpolated::default() };
     interpolator.expand(text, 0)?;
     Ok(interpolator.out)
@@ -39,9 +58,9 @@ struct Interpolator<'i, 'v> {
 }
 
 impl Interpolator<'_, '_> {
-    fn expand(&mut self, text: &str, depth: usize) -> Result<(), String> {
+    fn expand(&mut self, text: &str, depth: usize) -> Result<(), InterpolationError> {
         if depth > DEPTH_MAX {
-            return Err(format!("variables are nested more than {DEPTH_MAX} levels deep"));
+            return Err(InterpolationError::TooDeep);
         }
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('$') {
@@ -53,7 +72,7 @@ impl Interpolator<'_, '_> {
                 let Some(end) = closing_brace(after) else {
                     let line = after.chars().take_while(|c| *c != '\n');
                     let start: String = line.take(SHOWN_CHARS).collect();
-                    return Err(format!("missing '}}' after '${{{start}'"));
+                    return Err(InterpolationError::Unclosed { start });
                 };
                 self.braced(&after[..end], depth)?;
                 rest = &after[end + 1..];
@@ -70,14 +89,13 @@ impl Interpolator<'_, '_> {
         Ok(())
     }
 
-    fn variable(&mut self, name: &str) -> Result<(), String> {
+    fn variable(&mut self, name: &str) -> Result<(), InterpolationError> {
         let Some(value) = (self.lookup)(name) else {
             self.out.unset.insert(name.to_owned());
             return Ok(());
         };
         if (self.out.text.len() + value.len()) as u64 > TEXT_BYTES_MAX {
-            let limit = TEXT_BYTES_MAX >> 20;
-            return Err(format!("the value expands to more than {limit} MiB: shorten {name}"));
+            return Err(InterpolationError::TooLong { name: name.to_owned() });
         }
         self.budget.spend(value.len())?;
         self.out.text.push_str(value);
@@ -85,13 +103,9 @@ impl Interpolator<'_, '_> {
     }
 
     /// Expands what is between `${` and `}`.
-    fn braced(&mut self, text: &str, depth: usize) -> Result<(), String> {
+    fn braced(&mut self, text: &str, depth: usize) -> Result<(), InterpolationError> {
         let (name, rest) = split_name(text);
-        let invalid = || {
-            format!(
-                "invalid variable '${{{text}}}': write ${{NAME}} or ${{NAME:-default}}, or $$ for a dollar sign"
-            )
-        };
+        let invalid = || InterpolationError::Invalid { text: text.to_owned() };
         if name.is_empty() {
             return Err(invalid());
         }
@@ -117,7 +131,10 @@ impl Interpolator<'_, '_> {
                     "" => "set it in the environment or in .env",
                     text => text,
                 };
-                Err(format!("the variable {name} has no value: {message}"))
+                Err(InterpolationError::Required {
+                    name: name.to_owned(),
+                    message: message.to_owned(),
+                })
             }
             _ => Err(invalid()),
         }
@@ -153,7 +170,7 @@ fn closing_brace(text: &str) -> Option<usize> {
 mod tests {
     use super::*;
 
-    fn run(text: &str) -> Result<Interpolated, String> {
+    fn run(text: &str) -> Result<Interpolated, InterpolationError> {
         let env = [("A", "a"), ("EMPTY", ""), ("_b1", "b")];
         let lookup = |name: &str| env.iter().find(|pair| pair.0 == name).map(|pair| pair.1);
         interpolate(text, &lookup, &mut Budget::default())
@@ -197,7 +214,7 @@ mod tests {
                 "invalid variable '${}': write ${NAME} or ${NAME:-default}, or $$ for a dollar sign",
             ),
         ] {
-            assert_eq!(run(text), Err(cause.to_owned()));
+            assert_eq!(run(text).unwrap_err().to_string(), cause);
         }
         assert!(run(&"${X:-".repeat(100_000)).is_err());
     }

@@ -197,13 +197,13 @@ mod tests {
         parse(text, &file, &mut Default::default()).unwrap().remove(0)
     }
 
-    fn merged(earlier: &str, later: &str) -> Result<String, String> {
+    fn merged(earlier: &str, later: &str) -> Result<String, Error> {
         let nodes = [("a.yaml", earlier), ("b.yaml", later)].map(|(name, service)| {
             let lines: String = service.lines().map(|line| format!("    {line}\n")).collect();
             read(name, &format!("services:\n  web:\n{lines}"))
         });
         let [earlier, later] = nodes;
-        let mut node = merge(earlier, later, &[]).map_err(|error| error.to_string())?;
+        let mut node = merge(earlier, later, &[])?;
         remove_reset(&mut node);
         let text = to_yaml(&node);
         let lines = text.lines().skip(2).map(|line| line.strip_prefix("    ").unwrap_or(line));
@@ -258,7 +258,7 @@ mod tests {
 
     #[test]
     fn incompatible_types_are_rejected() {
-        let error = merged("cap_add: [A]", "cap_add: {A: B}").unwrap_err();
+        let error = merged("cap_add: [A]", "cap_add: {A: B}").unwrap_err().to_string();
         let expected = "b.yaml:3: services.web.cap_add: a mapping cannot be merged with the value of a.yaml:3: write both in the same form, or !override";
         assert_eq!(error, expected);
     }

@@ -1,6 +1,6 @@
 //! The state that all files of a project share while they are loaded.
 
-use super::interpolate::{Lookup, interpolate};
+use super::interpolate::{InterpolationError, Lookup, interpolate};
 use crate::{Error, Note, budget::Budget};
 
 /// Collects notes and enforces the limits of a project.
@@ -28,14 +28,15 @@ impl LoadState {
         origin: &Origin,
     ) -> Result<String, Error> {
         let Origin { file, line, field } = *origin;
-        let error = |cause: String| Error::on_line(file, line, format!("{field}: {cause}"));
+        let error =
+            |cause: InterpolationError| Error::on_line(file, line, format!("{field}: {cause}"));
         let result = interpolate(text, lookup, &mut self.budget).map_err(error)?;
         for name in result.unset {
             let reason =
                 format!("the variable {name} is not set, so it is replaced by an empty string");
             let instead = format!("set it, or write ${{{name}:-}}, or $$ for a dollar sign");
             let size = size_of::<Note>() + file.len() + field.len() + reason.len() + instead.len();
-            self.budget.spend(size).map_err(error)?;
+            self.budget.spend(size).map_err(|cause| error(cause.into()))?;
             self.notes.push(Note { file: file.into(), line, field: field.into(), reason, instead });
         }
         Ok(result.text)

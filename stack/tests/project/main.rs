@@ -12,7 +12,7 @@ mod objects;
 use std::{collections::BTreeMap, fs, path::PathBuf};
 
 use skep_proto::swarmkit::{ContainerSpec, ServiceSpec, task_spec::Runtime};
-use skep_stack::{Objects, Project, Source, load};
+use skep_stack::{Error, Objects, Project, Source, load};
 use tempfile::TempDir;
 
 /// A folder with the files of a project. The first is the Compose file.
@@ -53,17 +53,17 @@ impl Files {
         self.folder.path().join(name)
     }
 
-    /// The error names files without their folder.
-    pub fn load(&self) -> Result<Project, String> {
-        load(&self.source).map_err(|error| self.short(&error.to_string()))
+    pub fn load(&self) -> Result<Project, Error> {
+        load(&self.source)
     }
 
-    pub fn objects(&self) -> Result<Objects, String> {
-        self.load()?.objects("shop").map_err(|error| self.short(&error.to_string()))
+    pub fn objects(&self) -> Result<Objects, Error> {
+        self.load()?.objects("shop")
     }
 
+    /// The message of the error, with the names of files without their folder.
     pub fn error(&self) -> String {
-        self.objects().err().expect("an error")
+        self.short(&self.objects().err().expect("an error").to_string())
     }
 
     /// Removes the temporary folder from paths in a text.

@@ -142,8 +142,9 @@ impl Swarm {
 mod tests {
     use super::*;
 
-    /// Makes a write that is answered like this: nothing is a success.
-    async fn outcome(answers: &[(Code, &str)]) -> (Result<(), String>, bool, usize) {
+    /// Makes a write whose attempts fail with `answers`, and then succeed. Returns the message of
+    /// its error, whether it was repeated, and the number of attempts.
+    async fn outcome(answers: &[(Code, &str)]) -> (Option<String>, bool, usize) {
         let mut count = 0;
         let write = || {
             count += 1;
@@ -153,8 +154,7 @@ mod tests {
             })
         };
         let (answer, is_repeated) = repeat(write).await;
-        let answer = answer.map(Response::into_inner).map_err(|s| s.message().to_owned());
-        (answer, is_repeated, count)
+        (answer.err().map(|status| status.message().to_owned()), is_repeated, count)
     }
 
     #[tokio::test]
@@ -163,12 +163,12 @@ mod tests {
         let stale = (Code::Unknown, OUT_OF_SEQUENCE);
         let late = (Code::DeadlineExceeded, "it may or may not have been carried out");
         for (answers, expected) in [
-            (&[][..], (Ok(()), false, 1)),
-            (&[lost], (Ok(()), true, 2)),
-            (&[stale], (Err(stale.1.to_owned()), false, 1)),
-            (&[late], (Err(late.1.to_owned()), false, 1)),
-            (&[lost, stale], (Err(stale.1.to_owned()), true, 2)),
-            (&[lost, lost, lost, lost], (Err(lost.1.to_owned()), true, 3)),
+            (&[][..], (None, false, 1)),
+            (&[lost], (None, true, 2)),
+            (&[stale], (Some(stale.1.to_owned()), false, 1)),
+            (&[late], (Some(late.1.to_owned()), false, 1)),
+            (&[lost, stale], (Some(stale.1.to_owned()), true, 2)),
+            (&[lost, lost, lost, lost], (Some(lost.1.to_owned()), true, 3)),
         ] {
             assert_eq!(outcome(answers).await, expected, "{answers:?}");
         }

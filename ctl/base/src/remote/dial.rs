@@ -11,6 +11,7 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 use hyper_util::rt::TokioIo;
 use rustls::{CertificateError, ClientConfig, pki_types::ServerName};
 use skep_ca::users::{CaDigest, USER_ALPN, client_config};
+use skep_input::InvalidValue;
 use tokio::{
     net::TcpStream,
     time::{sleep, timeout},
@@ -35,7 +36,7 @@ const NEXT_DELAY: Duration = Duration::from_millis(200);
 pub(super) struct Managers(Arc<Mutex<Vec<String>>>);
 
 /// `HOST:PORT` from what people write.
-pub fn address(text: &str) -> Result<String, String> {
+pub fn address(text: &str) -> Result<String, InvalidValue> {
     let text = text.trim();
     let bare = ["tcp://", "https://"]
         .iter()
@@ -51,9 +52,11 @@ pub fn address(text: &str) -> Result<String, String> {
         .parse::<axum::http::uri::Authority>()
         .is_ok_and(|own| own.port().is_some() && !own.host().is_empty())
         && !whole.contains('@');
-    is_valid
-        .then_some(whole)
-        .ok_or_else(|| format!("{text:?} is not the address of a manager; write HOST or HOST:PORT"))
+    is_valid.then_some(whole).ok_or_else(|| {
+        InvalidValue::new(format!(
+            "{text:?} is not the address of a manager; write HOST or HOST:PORT"
+        ))
+    })
 }
 
 impl Managers {
@@ -63,7 +66,7 @@ impl Managers {
             .split(',')
             .map(address)
             .collect::<Result<_, _>>()
-            .map_err(Failure::Usage)?;
+            .map_err(|error| Failure::Usage(error.to_string()))?;
         Ok(Managers(Arc::new(Mutex::new(all))))
     }
 

@@ -166,7 +166,9 @@ impl Login {
             .ok_or_else(|| Failure::Invalid("the browser did not return; try again".to_owned()))?;
         exchange(
             &connection,
-            attempt.sign_in_request(&query).map_err(|why| Failure::Invalid(one_line(&why)))?,
+            attempt
+                .sign_in_request(&query)
+                .map_err(|error| Failure::Invalid(one_line(&error.to_string())))?,
         )
         .await
     }

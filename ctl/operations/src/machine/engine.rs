@@ -40,15 +40,29 @@ pub struct FirewallBackend {
     pub driver: String,
 }
 
-/// Asks the engine at `socket`; the error says why there is no answer.
-pub async fn ask(socket: &Path, limit: Duration) -> Result<Engine, String> {
+/// Why a request to the engine failed.
+#[derive(Debug, thiserror::Error)]
+pub enum EngineError {
+    #[error(transparent)]
+    Connection(Box<dyn Error + Send + Sync>),
+    /// The response has an error status.
+    #[error("{message}")]
+    Refused { message: String },
+    #[error("timed out")]
+    TimedOut,
+    #[error("invalid response: {0}")]
+    InvalidResponse(serde_json::Error),
+}
+
+/// Requests `GET /info` from the engine at `socket`.
+pub async fn ask(socket: &Path, limit: Duration) -> Result<Engine, EngineError> {
     let answer = timeout(limit, request(socket, Method::GET, "/info")).await;
-    let body = answer.unwrap_or_else(|_| Err("timed out".into()))?;
-    serde_json::from_slice(&body).map_err(|error| format!("invalid response: {error}"))
+    let body = answer.map_err(|_| EngineError::TimedOut)??;
+    serde_json::from_slice(&body).map_err(EngineError::InvalidResponse)
 }
 
 /// Makes a request, and gives the body of the answer; the error says why there is none.
-pub async fn request(socket: &Path, method: Method, path: &str) -> Result<Bytes, String> {
+pub async fn request(socket: &Path, method: Method, path: &str) -> Result<Bytes, EngineError> {
     let exchange = async {
         let stream = UnixStream::connect(socket).await?;
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
@@ -58,13 +72,15 @@ pub async fn request(socket: &Path, method: Method, path: &str) -> Result<Bytes,
         let answer = sender.send_request(request.body(Empty::<Bytes>::new())?).await?;
         let status = answer.status();
         let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await?.to_bytes();
-        if status.is_success() {
-            return Ok(body);
-        }
-        let said: Value = serde_json::from_slice(&body).unwrap_or_default();
-        Err(said["message"].as_str().unwrap_or(status.as_str()).into())
+        Ok((status, body))
     };
-    exchange.await.map_err(|error: Box<dyn Error + Send + Sync>| error.to_string())
+    let (status, body) = exchange.await.map_err(EngineError::Connection)?;
+    if status.is_success() {
+        return Ok(body);
+    }
+    let response: Value = serde_json::from_slice(&body).unwrap_or_default();
+    let message = response["message"].as_str().unwrap_or(status.as_str());
+    Err(EngineError::Refused { message: message.to_owned() })
 }
 
 #[cfg(test)]

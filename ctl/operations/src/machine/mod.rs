@@ -14,7 +14,7 @@ use skep_ctl_base::connect::Connection;
 use skep_diagnosis::{Finding, Severity, disk, finding::command};
 use skep_proto::skep::GetStatusRequest;
 
-use self::engine::Engine;
+use self::engine::{Engine, EngineError};
 
 /// Where Docker Engines find each other.
 const GOSSIP_PORT: u16 = 7946;
@@ -87,16 +87,14 @@ impl Machine {
             state_dir: self.state_dir.clone(),
             skepd_listens,
             engine,
-            listening: listening().map_err(|error| error.to_string()),
-            free_bytes: disk::space(&self.state_dir)
-                .map(|space| space.free_bytes)
-                .map_err(|error| error.to_string()),
+            listening: listening(),
+            free_bytes: disk::space(&self.state_dir).map(|space| space.free_bytes),
         }
     }
 }
 
-/// The state of the machine; an error text where it cannot be read.
-#[derive(Clone, Debug)]
+/// The state of the machine, with an error for each part that cannot be read.
+#[derive(Debug)]
 struct MachineState {
     /// The engine's socket.
     pub docker_socket: PathBuf,
@@ -107,11 +105,11 @@ struct MachineState {
     /// A skepd is a manager here already, so its ports are its own.
     pub skepd_listens: bool,
     /// What the engine says; nothing where there is none.
-    pub engine: Result<Option<Engine>, String>,
+    pub engine: Result<Option<Engine>, EngineError>,
     /// TCP ports that somebody listens on.
-    pub listening: Result<BTreeSet<u16>, String>,
+    pub listening: io::Result<BTreeSet<u16>>,
     /// Space for skepd's state.
-    pub free_bytes: Result<u64, String>,
+    pub free_bytes: io::Result<u64>,
 }
 
 impl MachineState {
@@ -171,7 +169,8 @@ fn gossip_port(state: &MachineState) -> Vec<Finding> {
 }
 
 fn disk_space(state: &MachineState) -> Vec<Finding> {
-    let free = state.free_bytes.as_ref().map(|free| *free).map_err(String::as_str);
+    let free = state.free_bytes.as_ref().copied().map_err(io::Error::to_string);
+    let free = free.as_ref().copied().map_err(String::as_str);
     disk::check_free(&state.state_dir, free).into_iter().collect()
 }
 
@@ -236,7 +235,7 @@ mod tests {
         }
     }
 
-    fn engine(is_manager: bool, firewall: &str) -> Result<Option<Engine>, String> {
+    fn engine(is_manager: bool, firewall: &str) -> Result<Option<Engine>, EngineError> {
         let swarm = Swarm { local_node_state: "active".into(), control_available: is_manager };
         let firewall_backend = Some(FirewallBackend { driver: firewall.into() });
         Ok(Some(Engine { swarm, firewall_backend }))
@@ -252,7 +251,7 @@ mod tests {
     fn each_thing_that_is_in_the_way_is_found() {
         let ports = |ports: &[u16]| Ok(ports.iter().copied().collect());
         let manager = || engine(true, "iptables");
-        let denied = || "permission denied".to_owned();
+        let denied = || io::Error::from(io::ErrorKind::PermissionDenied);
         let table: [(MachineState, &[&str]); 10] = [
             (healthy(), &[]),
             (
@@ -280,7 +279,10 @@ mod tests {
                 MachineState { engine: engine(false, "nftables"), ..healthy() },
                 &["nftables-firewall Warning"],
             ),
-            (MachineState { engine: Err(denied()), ..healthy() }, &["nftables-firewall Unchecked"]),
+            (
+                MachineState { engine: Err(EngineError::Connection(denied().into())), ..healthy() },
+                &["nftables-firewall Unchecked"],
+            ),
         ];
         for (state, expected) in table {
             assert_eq!(found(&state), expected, "{state:?}");

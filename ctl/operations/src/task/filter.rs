@@ -6,6 +6,7 @@ use skep_ctl_base::{
     objects::Stored as _,
     resolve::{resolve, resolve_node},
 };
+use skep_input::InvalidValue;
 use skep_proto::swarmkit::{Node, Service, Task, TaskState, list_tasks_request::Filters};
 use skep_shapes::words;
 
@@ -35,9 +36,10 @@ impl TaskFilter {
         let (mut names, mut states) = (Vec::new(), Vec::new());
         let (mut nodes, mut services) = (Vec::new(), Vec::new());
         for filter in given {
-            let refused = |why: String| Failure::Usage(format!("--filter {filter}: {why}"));
-            let (key, value) =
-                filter.split_once('=').ok_or_else(|| refused("write KEY=VALUE".into()))?;
+            let refused = |why: InvalidValue| Failure::Usage(format!("--filter {filter}: {why}"));
+            let (key, value) = filter
+                .split_once('=')
+                .ok_or_else(|| refused(InvalidValue::new("write KEY=VALUE")))?;
             match key {
                 "id" => asked.id_prefixes.push(value.into()),
                 "name" => names.push(value.into()),
@@ -53,7 +55,7 @@ impl TaskFilter {
                 "state" => states.push(state(value).map_err(refused)?),
                 _ => {
                     let keys = "the keys are id, name, node, service, desired-state and state";
-                    return Err(refused(keys.into()));
+                    return Err(refused(InvalidValue::new(keys)));
                 }
             }
         }
@@ -76,7 +78,7 @@ impl TaskFilter {
     }
 }
 
-fn state(word: &str) -> Result<TaskState, String> {
+fn state(word: &str) -> Result<TaskState, InvalidValue> {
     const ALL: [TaskState; 14] = [
         TaskState::New,
         TaskState::Pending,
@@ -94,7 +96,9 @@ fn state(word: &str) -> Result<TaskState, String> {
         TaskState::Orphaned,
     ];
     let found = ALL.into_iter().find(|state| words::task_state(*state) == word.to_lowercase());
-    found.ok_or_else(|| format!("the states are {}", ALL.map(words::task_state).join(", ")))
+    found.ok_or_else(|| {
+        InvalidValue::new(format!("the states are {}", ALL.map(words::task_state).join(", ")))
+    })
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use std::{
 use futures::{StreamExt as _, stream};
 use skep_client::containers;
 use skep_ctl_base::{connect::Connection, errors::Failure, name_arg::NameArg, session::Session};
+use skep_input::InvalidValue;
 use skep_proto::skep::{ContainerCall, ContainerOperation as Operation};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -37,12 +38,12 @@ pub struct PortForward {
     ports: Vec<(u16, u16)>,
 }
 
-fn ports(text: &str) -> Result<(u16, u16), String> {
+fn ports(text: &str) -> Result<(u16, u16), InvalidValue> {
     let (local, remote) = text.split_once(':').unwrap_or((text, text));
     let local = if local.is_empty() { Some(0) } else { local.parse().ok() };
     local
         .zip(remote.parse().ok().filter(|port| *port != 0))
-        .ok_or_else(|| "write TCP ports such as 8080:80".to_owned())
+        .ok_or_else(|| InvalidValue::new("write TCP ports such as 8080:80"))
 }
 
 impl PortForward {

@@ -1,7 +1,9 @@
 //! Parsers of option values: comma-separated fields as in CSV, booleans, and command lines with quotes.
 
+use skep_input::InvalidValue;
+
 /// The comma-separated fields of one line of CSV: a field in double quotes may hold commas, and `""` there is a quote.
-fn csv_fields(text: &str) -> Result<Vec<String>, String> {
+fn csv_fields(text: &str) -> Result<Vec<String>, InvalidValue> {
     let misplaced = "quote the whole field: \"KEY=VALUE,…\"";
     let mut fields = Vec::new();
     let mut chars = text.chars().peekable();
@@ -13,13 +15,13 @@ fn csv_fields(text: &str) -> Result<Vec<String>, String> {
                     Some('"') if chars.next_if_eq(&'"').is_some() => field.push('"'),
                     Some('"') => break,
                     Some(c) => field.push(c),
-                    None => return Err("unclosed double quote".into()),
+                    None => return Err(InvalidValue::new("unclosed double quote")),
                 }
             }
         } else {
             while let Some(c) = chars.next_if(|c| *c != ',') {
                 if c == '"' {
-                    return Err(misplaced.into());
+                    return Err(InvalidValue::new(misplaced));
                 }
                 field.push(c);
             }
@@ -28,7 +30,7 @@ fn csv_fields(text: &str) -> Result<Vec<String>, String> {
         match chars.next() {
             None => return Ok(fields),
             Some(',') => {}
-            Some(_) => return Err(misplaced.into()),
+            Some(_) => return Err(InvalidValue::new(misplaced)),
         }
     }
 }
@@ -41,13 +43,15 @@ pub struct Field {
 
 impl Field {
     /// The value, which has to be there.
-    pub fn value(&self) -> Result<&str, String> {
+    pub fn value(&self) -> Result<&str, InvalidValue> {
         let value = self.value.as_deref();
-        value.ok_or_else(|| format!("missing value of '{}': write KEY=VALUE", self.key))
+        value.ok_or_else(|| {
+            InvalidValue::new(format!("missing value of '{}': write KEY=VALUE", self.key))
+        })
     }
 
     /// The value of a flag, which is true without a value.
-    pub fn flag(&self) -> Result<bool, String> {
+    pub fn flag(&self) -> Result<bool, InvalidValue> {
         self.value.as_deref().map_or(Ok(true), boolean)
     }
 
@@ -61,7 +65,7 @@ impl Field {
 }
 
 /// The fields of a text in the long form of an option. White space around keys, and their case, mean nothing.
-pub fn key_values(text: &str) -> Result<Vec<Field>, String> {
+pub fn key_values(text: &str) -> Result<Vec<Field>, InvalidValue> {
     let field = |field: String| {
         let (key, value) = match field.split_once('=') {
             Some((key, value)) => (key, Some(value.to_owned())),
@@ -73,16 +77,16 @@ pub fn key_values(text: &str) -> Result<Vec<Field>, String> {
 }
 
 /// Yes or no, as Docker's command line takes it.
-pub fn boolean(text: &str) -> Result<bool, String> {
+pub fn boolean(text: &str) -> Result<bool, InvalidValue> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err("write true or false".into()),
+        _ => Err(InvalidValue::new("write true or false")),
     }
 }
 
 /// A command line as words, or as a JSON list of them, as image files have it.
-pub fn command_words(text: &str) -> Result<Vec<String>, String> {
+pub fn command_words(text: &str) -> Result<Vec<String>, InvalidValue> {
     match text.trim_start().starts_with('[').then(|| serde_json::from_str(text)) {
         Some(Ok(words)) => Ok(words),
         _ => shell_words(text),
@@ -91,7 +95,7 @@ pub fn command_words(text: &str) -> Result<Vec<String>, String> {
 
 /// A command line cut into its words, as a shell does: quotes group, a backslash takes what follows as it is. Nothing is
 /// expanded.
-pub fn shell_words(text: &str) -> Result<Vec<String>, String> {
+pub fn shell_words(text: &str) -> Result<Vec<String>, InvalidValue> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut chars = text.chars();
@@ -108,7 +112,7 @@ pub fn shell_words(text: &str) -> Result<Vec<String>, String> {
                             None => {}
                         },
                         Some(inner) => word.push(inner),
-                        None => return Err(format!("unclosed quote {c}")),
+                        None => return Err(InvalidValue::new(format!("unclosed quote {c}"))),
                     }
                 }
             }

@@ -1,5 +1,6 @@
 //! Published ports: `8080:80/tcp`, `8080-8082:80-82` and `published=8080,target=80,protocol=tcp,mode=host`.
 
+use skep_input::InvalidValue;
 use skep_proto::swarmkit::{
     PortConfig,
     port_config::{Protocol, PublishMode},
@@ -13,7 +14,7 @@ use super::parse::key_values;
 pub struct Published(pub Vec<PortConfig>);
 
 /// Published ports from their short or long text.
-pub fn parse(text: &str) -> Result<Published, String> {
+pub fn parse(text: &str) -> Result<Published, InvalidValue> {
     if text.contains('=') { long(text).map(|port| Published(vec![port])) } else { short(text) }
 }
 
@@ -35,7 +36,7 @@ impl PortKey {
 
 /// The container's ports in a text such as `80`, `53/udp`, or any text that publishes them. One that says in which mode
 /// means only what is published so.
-pub fn key(text: &str) -> Result<PortKey, String> {
+pub fn key(text: &str) -> Result<PortKey, InvalidValue> {
     let Published(ports) = parse(text)?;
     let mode = ports
         .first()
@@ -44,19 +45,21 @@ pub fn key(text: &str) -> Result<PortKey, String> {
     Ok(PortKey { ports: ports.iter().map(|p| (p.target_port, p.protocol())).collect(), mode })
 }
 
-fn short(text: &str) -> Result<Published, String> {
+fn short(text: &str) -> Result<Published, InvalidValue> {
     // Compose files may omit the protocol after the slash; on the command line it is a typo.
     if text.ends_with('/') {
         protocol("")?;
     }
     let published = port::short(text)?;
     if published.address.is_some_and(|address| !address.is_unspecified()) {
-        return Err("publishing on a single address is not supported; remove the address".into());
+        return Err(InvalidValue::new(
+            "publishing on a single address is not supported; remove the address",
+        ));
     }
     Ok(Published(published.ports))
 }
 
-fn long(text: &str) -> Result<PortConfig, String> {
+fn long(text: &str) -> Result<PortConfig, InvalidValue> {
     let mut port = PortConfig::default();
     for field in key_values(text)? {
         match field.key.as_str() {
@@ -68,18 +71,23 @@ fn long(text: &str) -> Result<PortConfig, String> {
             "mode" => port.set_publish_mode(match field.value()?.to_ascii_lowercase().as_str() {
                 "host" => PublishMode::Host,
                 "ingress" => PublishMode::Ingress,
-                _ => return Err(format!("'{}': the mode must be ingress or host", field.text())),
+                _ => {
+                    return Err(InvalidValue::new(format!(
+                        "'{}': the mode must be ingress or host",
+                        field.text()
+                    )));
+                }
             }),
             _ => {
-                return Err(format!(
+                return Err(InvalidValue::new(format!(
                     "unknown field '{}': use target, published, protocol, mode or name",
                     field.text()
-                ));
+                )));
             }
         }
     }
     if port.target_port == 0 {
-        return Err("missing target=PORT".into());
+        return Err(InvalidValue::new("missing target=PORT"));
     }
     Ok(port)
 }
@@ -90,7 +98,7 @@ mod tests {
 
     use super::*;
 
-    fn all_shown(text: &str) -> Result<String, String> {
+    fn all_shown(text: &str) -> Result<String, InvalidValue> {
         let Published(ports) = parse(text)?;
         Ok(shown(&ports))
     }

@@ -167,7 +167,9 @@ mod tests {
         time::{Duration, Instant},
     };
 
-    use super::*;
+    use skep_registry::RegistryError;
+
+    use super::{lookup::LookupError, *};
 
     fn spec(image: String) -> ServiceSpec {
         let mut spec = ServiceSpec::default();
@@ -190,13 +192,15 @@ mod tests {
 
     #[test]
     fn failures_share_one_warning_that_omits_images_with_a_digest() {
+        let cause = RegistryError::Invalid { host: "r".into(), why: "no route".into() };
+        let error = LookupError::Registry(cause.into());
         let failed = |images: &[&str]| {
-            warning(&images.iter().map(|&image| (image.into(), Err("no route".into()))).collect())
+            warning(&images.iter().map(|&image| (image.into(), Err(error.clone()))).collect())
         };
         assert_eq!(failed(&["a@sha256:0"]), None);
         let warning = failed(&["a", "b", "c", "d@sha256:0"]).unwrap();
         assert!(
-            warning.starts_with("cannot look up the digest of a and 2 other images: no route;")
+            warning.starts_with("cannot look up the digest of a and 2 other images: r: no route;")
         );
     }
 

@@ -4,7 +4,7 @@
 //! for what is gone, or `refused`. They were compared with the specs that the stock command line sends; where ours differs, it
 //! is because the stock one accepts invalid values.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, error::Error};
 
 use clap::Parser;
 use serde_json::{Value, json};
@@ -69,15 +69,15 @@ fn words(program: &str, options: &str) -> Vec<String> {
     [vec![program.to_owned()], options].concat()
 }
 
-fn created(options: &str) -> Result<ServiceSpec, String> {
-    let line = CreateLine::try_parse_from(words("create", options)).map_err(|e| e.to_string())?;
-    let lists = line.create.lists().map_err(|e| e.to_string())?;
-    line.create.spec_with(&lists, &found()).map_err(|e| e.to_string())
+fn created(options: &str) -> Result<ServiceSpec, Box<dyn Error>> {
+    let line = CreateLine::try_parse_from(words("create", options))?;
+    let lists = line.create.lists()?;
+    line.create.spec_with(&lists, &found()).map_err(Box::from)
 }
 
-fn updated(options: &str, mut spec: ServiceSpec) -> Result<ServiceSpec, String> {
-    let line = UpdateLine::try_parse_from(words("update", options)).map_err(|e| e.to_string())?;
-    line.update.edit_with(&line.update.lists(), &found(), &mut spec).map_err(|e| e.to_string())?;
+fn updated(options: &str, mut spec: ServiceSpec) -> Result<ServiceSpec, Box<dyn Error>> {
+    let line = UpdateLine::try_parse_from(words("update", options))?;
+    line.update.edit_with(&line.update.lists(), &found(), &mut spec)?;
     Ok(spec)
 }
 

@@ -9,6 +9,7 @@ use skep_ctl_operations::{
     dry_run::{self, DryRun},
     wait::{Operation, WaitOptions},
 };
+use skep_input::InvalidValue;
 use skep_proto::swarmkit::{Service, ServiceSpec, service_spec::Mode};
 
 use super::{
@@ -236,8 +237,15 @@ fn set_replicas(name: &str, spec: &mut ServiceSpec, replicas: u64) -> Result<(),
     Ok(())
 }
 
-fn target(text: &str) -> Result<(String, u64), String> {
-    let (name, replicas) = text.split_once('=').ok_or("write SERVICE=REPLICAS")?;
-    let replicas = replicas.parse().map_err(|_| format!("invalid number of tasks '{replicas}'"))?;
-    if name.is_empty() { Err("write SERVICE=REPLICAS".into()) } else { Ok((name.into(), replicas)) }
+fn target(text: &str) -> Result<(String, u64), InvalidValue> {
+    let (name, replicas) =
+        text.split_once('=').ok_or_else(|| InvalidValue::new("write SERVICE=REPLICAS"))?;
+    let replicas = replicas
+        .parse()
+        .map_err(|_| InvalidValue::new(format!("invalid number of tasks '{replicas}'")))?;
+    if name.is_empty() {
+        Err(InvalidValue::new("write SERVICE=REPLICAS"))
+    } else {
+        Ok((name.into(), replicas))
+    }
 }

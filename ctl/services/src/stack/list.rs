@@ -13,6 +13,7 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::task;
 use skep_deployer::names::STACK_LABEL;
+use skep_input::InvalidValue;
 use skep_proto::swarmkit::{Service, list_tasks_request::Filters};
 
 use crate::service;
@@ -123,6 +124,8 @@ async fn stack_services(session: &Session, stack: &str) -> Result<Vec<Service>, 
     Ok(services)
 }
 
-fn name_filter(text: &str) -> Result<String, String> {
-    text.strip_prefix("name=").map(str::to_owned).ok_or_else(|| "write name=PREFIX".into())
+fn name_filter(text: &str) -> Result<String, InvalidValue> {
+    text.strip_prefix("name=")
+        .map(str::to_owned)
+        .ok_or_else(|| InvalidValue::new("write name=PREFIX"))
 }

@@ -1,6 +1,11 @@
 //! Runs `docker` as a user of this machine, so that root never writes into another user's home.
 
-use std::{env, fmt, os::unix::process::CommandExt as _, path::PathBuf, process::Command};
+use std::{
+    env, fmt, io,
+    os::unix::process::CommandExt as _,
+    path::PathBuf,
+    process::{Command, ExitStatus},
+};
 
 use rustix::process::geteuid;
 use skep_ctl_base::errors::{Failure, one_line};
@@ -74,11 +79,21 @@ fn accounts(uids: &[&str]) -> Result<Vec<User>, Failure> {
     Ok(entries.lines().filter_map(parse).collect())
 }
 
-fn output_of(command: &mut Command) -> Result<String, String> {
-    let output = command.output().map_err(|error| format!("cannot start it: {error}"))?;
+/// Why a program gave no output.
+#[derive(Debug, thiserror::Error)]
+enum ProgramError {
+    #[error("cannot start it: {0}")]
+    Start(io::Error),
+    #[error("{stderr} ({status})")]
+    Failed { stderr: String, status: ExitStatus },
+}
+
+fn output_of(command: &mut Command) -> Result<String, ProgramError> {
+    let output = command.output().map_err(ProgramError::Start)?;
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     } else {
-        Err(format!("{} ({})", one_line(&String::from_utf8_lossy(&output.stderr)), output.status))
+        let stderr = one_line(&String::from_utf8_lossy(&output.stderr));
+        Err(ProgramError::Failed { stderr, status: output.status })
     }
 }

@@ -4,6 +4,7 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
+use skep_input::InvalidValue;
 use skep_proto::swarmkit::{IpamConfig, ipam_config::AddressFamily};
 
 /// What was given, each in its own text.
@@ -31,11 +32,11 @@ impl AddressOptions {
     }
 
     /// A config for each subnet, in their order; or what does not fit.
-    pub(crate) fn configs(&self) -> Result<Vec<IpamConfig>, String> {
+    pub(crate) fn configs(&self) -> Result<Vec<IpamConfig>, InvalidValue> {
         for (number, subnet) in self.subnet.iter().enumerate() {
             let overlaps = |other: &&IpNet| other.contains(subnet) || subnet.contains(*other);
             if let Some(other) = self.subnet[..number].iter().find(overlaps) {
-                return Err(format!("--subnet {subnet} overlaps {other}"));
+                return Err(InvalidValue::new(format!("--subnet {subnet} overlaps {other}")));
             }
         }
         let mut configs: Vec<IpamConfig> = self.subnet.iter().map(config).collect();
@@ -51,7 +52,9 @@ impl AddressOptions {
             let own = self.place(|subnet| subnet.contains(address), "--aux-address", address)?;
             let reserved = &mut configs[own].reserved;
             if let Some(other) = reserved.insert(name.clone(), address.to_string()) {
-                return Err(format!("--aux-address {name}: two addresses: {other} and {address}"));
+                return Err(InvalidValue::new(format!(
+                    "--aux-address {name}: two addresses: {other} and {address}"
+                )));
             }
         }
         Ok(configs)
@@ -63,9 +66,11 @@ impl AddressOptions {
         lies_in: impl Fn(&IpNet) -> bool,
         option: &str,
         value: &impl ToString,
-    ) -> Result<usize, String> {
+    ) -> Result<usize, InvalidValue> {
         let found = self.subnet.iter().position(lies_in);
-        found.ok_or_else(|| format!("{option} {}: not in any --subnet", value.to_string()))
+        found.ok_or_else(|| {
+            InvalidValue::new(format!("{option} {}: not in any --subnet", value.to_string()))
+        })
     }
 }
 
@@ -82,19 +87,25 @@ fn put(
     value: &impl ToString,
     option: &str,
     subnet: &IpNet,
-) -> Result<(), String> {
+) -> Result<(), InvalidValue> {
     let value = value.to_string();
     if !place.is_empty() {
-        return Err(format!("{option}: subnet {subnet} has two values: {place} and {value}"));
+        return Err(InvalidValue::new(format!(
+            "{option}: subnet {subnet} has two values: {place} and {value}"
+        )));
     }
     *place = value;
     Ok(())
 }
 
 /// A name and its address.
-fn auxiliary(text: &str) -> Result<(String, IpAddr), String> {
-    let (name, address) = text.split_once('=').ok_or("write NAME=ADDR, such as router=10.1.0.9")?;
-    let address = address.parse().map_err(|_| format!("invalid IP address '{address}'"))?;
+fn auxiliary(text: &str) -> Result<(String, IpAddr), InvalidValue> {
+    let (name, address) = text
+        .split_once('=')
+        .ok_or_else(|| InvalidValue::new("write NAME=ADDR, such as router=10.1.0.9"))?;
+    let address = address
+        .parse()
+        .map_err(|_| InvalidValue::new(format!("invalid IP address '{address}'")))?;
     Ok((name.to_owned(), address))
 }
 
@@ -118,7 +129,7 @@ mod tests {
         };
         match given.configs() {
             Ok(configs) => configs.iter().map(config).collect::<Vec<_>>().join("; "),
-            Err(why) => why,
+            Err(why) => why.to_string(),
         }
     }
 

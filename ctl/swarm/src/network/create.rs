@@ -76,7 +76,8 @@ impl Create {
 
     fn spec(self) -> Result<NetworkSpec, Failure> {
         self.belongs_to_a_swarm()?;
-        let configs = self.addresses.configs().map_err(Failure::Usage)?;
+        let configs =
+            self.addresses.configs().map_err(|error| Failure::Usage(error.to_string()))?;
         Ok(NetworkSpec {
             ipam: Some(IpamOptions {
                 driver: Some(Driver {

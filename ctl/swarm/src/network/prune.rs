@@ -9,6 +9,7 @@ use skep_ctl_base::{
     session::Session,
     stored::{self, rows::network_labels},
 };
+use skep_input::InvalidValue;
 use skep_proto::swarmkit::{Network, RemoveNetworkRequest};
 use skep_shapes::time_arg::{self, TimeArg};
 
@@ -103,7 +104,7 @@ impl Filter {
     }
 }
 
-fn filter(text: &str) -> Result<Filter, String> {
+fn filter(text: &str) -> Result<Filter, InvalidValue> {
     let label = |is: bool, text: &str| {
         let (key, value) = match text.split_once('=') {
             Some((key, value)) => (key, Some(value.to_owned())),
@@ -115,7 +116,7 @@ fn filter(text: &str) -> Result<Filter, String> {
         Some(("until", time)) => time_arg::parse(time).map(Filter::Until),
         Some(("label", rest)) => Ok(label(true, rest)),
         Some(("label!", rest)) => Ok(label(false, rest)),
-        _ => Err("write until=TIME, label=KEY[=VALUE] or label!=KEY[=VALUE]".into()),
+        _ => Err(InvalidValue::new("write until=TIME, label=KEY[=VALUE] or label!=KEY[=VALUE]")),
     }
 }
 

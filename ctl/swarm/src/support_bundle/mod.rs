@@ -12,6 +12,7 @@ mod redact;
 mod scrub;
 
 use std::{
+    io,
     path::PathBuf,
     time::{Duration, SystemTime},
 };
@@ -79,11 +80,11 @@ impl SupportBundle {
         Output::stdout().line(format!("{} is written. {text}", self.file.display()))
     }
 
-    fn write(&self, contents: Contents, redactor: &Redactor) -> Result<(), String> {
-        let scrubber = Scrubber::new(redactor).map_err(|error| error.to_string())?;
+    fn write(&self, contents: Contents, redactor: &Redactor) -> io::Result<()> {
+        let scrubber = Scrubber::new(redactor).map_err(io::Error::other)?;
         let files = contents.finish(&introduction(self.with_environment));
         let files = files.into_iter().map(|(name, text)| (name, scrubber.scrub(&text)));
-        archive::write(&self.file, &files.collect::<Vec<_>>()).map_err(|error| error.to_string())
+        archive::write(&self.file, &files.collect::<Vec<_>>())
     }
 }
 

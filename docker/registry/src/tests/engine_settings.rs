@@ -42,7 +42,7 @@ impl Engine {
         fs::write(path, content).unwrap();
     }
 
-    async fn inspect(&self, image: &str) -> Result<Value, String> {
+    async fn inspect(&self, image: &str) -> Result<Value, RegistryError> {
         inspect_with(self.folder.path(), image).await
     }
 }
@@ -95,7 +95,7 @@ async fn a_registry_behind_a_proxy_gets_the_client_certificate() {
         engine.write(&format!("certs.d/registry.test:443/{name}"), &content);
     };
     let failure = async |tag: &str| {
-        engine.inspect(&format!("registry.test:443/app:{tag}")).await.unwrap_err()
+        engine.inspect(&format!("registry.test:443/app:{tag}")).await.unwrap_err().to_string()
     };
     assert!(failure("1").await.contains("UnknownIssuer"));
     install("ca.crt");
@@ -116,7 +116,14 @@ async fn only_insecure_registries_are_asked_without_tls() {
     let registry = Server::start("127.0.0.1", None, public_image).await;
     let settings = json!({ "insecure-registries": ["plain.test:5000"] });
     let engine = Engine::new(registry.addr, settings).await;
-    assert!(engine.inspect("plain.test:5001/app").await.unwrap_err().starts_with("cannot reach"));
+    assert!(
+        engine
+            .inspect("plain.test:5001/app")
+            .await
+            .unwrap_err()
+            .to_string()
+            .starts_with("cannot reach")
+    );
     assert!(registry.requests.lock().await.is_empty());
     assert_eq!(engine.inspect("plain.test:5000/app").await.unwrap(), expected());
 
@@ -165,6 +172,6 @@ async fn an_invalid_daemon_json_is_named_in_the_error() {
     let registry = Server::start("127.0.0.1", None, public_image).await;
     let engine = Engine::new(registry.addr, json!({})).await;
     engine.write("daemon.json", "{");
-    let error = engine.inspect(&format!("{}/app", registry.addr)).await.unwrap_err();
+    let error = engine.inspect(&format!("{}/app", registry.addr)).await.unwrap_err().to_string();
     assert!(error.contains("daemon.json: EOF"), "{error}");
 }

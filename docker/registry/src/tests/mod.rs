@@ -49,7 +49,7 @@ impl Server {
         Server { addr, requests }
     }
 
-    async fn inspect(&self, image: &str) -> Result<Value, String> {
+    async fn inspect(&self, image: &str) -> Result<Value, RegistryError> {
         let no_settings = tempfile::tempdir().unwrap();
         inspect_with(no_settings.path(), &format!("{}/{image}", self.addr)).await
     }
@@ -62,13 +62,13 @@ impl Server {
 }
 
 /// Looks up an image as the user `ann`, with the engine's settings in `folder`.
-async fn inspect_with(folder: &Path, image: &str) -> Result<Value, String> {
+async fn inspect_with(folder: &Path, image: &str) -> Result<Value, RegistryError> {
     let image = ImageReference::parse(image).unwrap();
     // {"username":"ann","password":"secret"}
     let ann = Credentials::read("eyJ1c2VybmFtZSI6ImFubiIsInBhc3N3b3JkIjoic2VjcmV0In0=");
     let registry = Registry { config_folder: folder.to_owned(), ..Registry::of(&image) };
     let found = registry.inspect(&image, ann.as_ref()).await;
-    found.map(|found| json!(found)).map_err(|error| error.to_string())
+    found.map(|found| json!(found))
 }
 
 const ANN: &str = "Basic YW5uOnNlY3JldA==";
@@ -142,7 +142,10 @@ async fn the_target_of_a_redirect_gets_no_credentials() {
         redirect(format!("http://{other}/x"))
     });
     let registry = registry.await;
-    assert_eq!(registry.inspect("app").await.unwrap_err(), "127.0.0.2: unauthorized: who are you?");
+    assert_eq!(
+        registry.inspect("app").await.unwrap_err().to_string(),
+        "127.0.0.2: unauthorized: who are you?"
+    );
     assert!(other.authorizations().await.is_empty());
 }
 
@@ -211,7 +214,7 @@ async fn invalid_responses_are_errors() {
         ("app:broken", "status 502 Bad Gateway"),
         (&other, "another digest"),
     ] {
-        let error = registry.inspect(image).await.unwrap_err();
+        let error = registry.inspect(image).await.unwrap_err().to_string();
         assert!(error.contains(expected), "{image}: {error}");
     }
 }

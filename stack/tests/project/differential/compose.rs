@@ -7,6 +7,13 @@ use skep_testkit::requirements::skipped;
 
 use super::{case::SavedCase, view};
 
+/// Docker Compose rejected a case.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{log}")]
+pub struct Rejected {
+    log: String,
+}
+
 /// The command line that starts Compose.
 pub struct Compose(&'static [&'static str]);
 
@@ -36,7 +43,7 @@ impl Compose {
     }
 
     /// The view or the error of each case. Reads them as includes of one project, and bisects if that fails.
-    pub fn read(&self, cases: &[&SavedCase]) -> Vec<Result<Value, String>> {
+    pub fn read(&self, cases: &[&SavedCase]) -> Vec<Result<Value, Rejected>> {
         let file = match cases {
             [case] => case.file.clone(),
             _ => {
@@ -61,7 +68,7 @@ impl Compose {
             return cases.iter().map(|case| Ok(view::of_compose(case, &project, &log))).collect();
         }
         if cases.len() == 1 {
-            return vec![Err(log.into_owned())];
+            return vec![Err(Rejected { log: log.into_owned() })];
         }
         cases.chunks(cases.len().div_ceil(2)).flat_map(|half| self.read(half)).collect()
     }

@@ -9,10 +9,10 @@ use skep_stack::{Source, load};
 use super::case::SavedCase;
 use crate::container;
 
-pub fn of_skep(case: &SavedCase) -> Result<Value, String> {
+pub fn of_skep(case: &SavedCase) -> Result<Value, skep_stack::Error> {
     let source = Source { files: vec![case.file.clone()], ..Source::default() };
-    let project = load(&source).map_err(|error| error.to_string())?;
-    let objects = project.objects("test").map_err(|error| error.to_string())?;
+    let project = load(&source)?;
+    let objects = project.objects("test")?;
     let Some(service) = objects.services.first() else { return Ok(Value::Null) };
     let spec = &service.spec;
     let (task, mut container) = (spec.task.as_ref().unwrap(), container(spec));

@@ -6,10 +6,10 @@ use std::{
 };
 
 use skep_ctl_base::{errors::Failure, input};
-use skep_input::{assignment, assignments};
+use skep_input::{InvalidLine, InvalidValue, assignment, assignments};
 
 /// A variable from its text; a name alone takes the value that it has here, and stays alone if it has none.
-pub fn variable(text: &str) -> Result<String, String> {
+pub fn variable(text: &str) -> Result<String, InvalidValue> {
     assignment(text, &value_here)
 }
 
@@ -17,20 +17,18 @@ pub fn variable(text: &str) -> Result<String, String> {
 pub fn in_files(files: &[PathBuf]) -> Result<Vec<String>, Failure> {
     let mut variables = Vec::new();
     for file in files {
-        let refused = |(line, why): (usize, String)| {
-            Failure::Invalid(format!("{}, line {line}: {why}", file.display()))
-        };
+        let refused = |error: InvalidLine| Failure::Invalid(format!("{}, {error}", file.display()));
         variables.extend(assignments(&input::text(file)?, &value_here).map_err(refused)?);
     }
     Ok(variables)
 }
 
-fn value_here(name: &str) -> Result<Option<String>, String> {
+fn value_here(name: &str) -> Result<Option<String>, InvalidValue> {
     match env::var(name) {
         Ok(value) => Ok(Some(value)),
         Err(VarError::NotPresent) => Ok(None),
         Err(VarError::NotUnicode(_)) => {
-            Err(format!("the value of {name} in this shell is not UTF-8"))
+            Err(InvalidValue::new(format!("the value of {name} in this shell is not UTF-8")))
         }
     }
 }

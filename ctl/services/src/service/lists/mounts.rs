@@ -3,7 +3,7 @@
 use std::path::{Component, Path};
 
 use skep_ctl_base::input::{label, pairs};
-use skep_input::quantities::memory_bytes;
+use skep_input::{InvalidValue, quantities::memory_bytes};
 use skep_proto::swarmkit::{
     Mount,
     mount::{
@@ -14,10 +14,11 @@ use skep_proto::swarmkit::{
 use super::super::parse::{Field, is_absolute, key_values};
 
 /// A mount from its text.
-pub fn mount(text: &str) -> Result<Mount, String> {
+pub fn mount(text: &str) -> Result<Mount, InvalidValue> {
     let mut parsed = Mount { r#type: Type::Volume.into(), ..Mount::default() };
     for field in key_values(text)? {
-        set(&mut parsed, &field).map_err(|why| format!("'{}': {why}", field.text()))?;
+        set(&mut parsed, &field)
+            .map_err(|why| InvalidValue::new(format!("'{}': {why}", field.text())))?;
     }
     let kind = parsed.r#type();
     let foreign = |there: bool, of: Type| there && kind != of;
@@ -25,41 +26,45 @@ pub fn mount(text: &str) -> Result<Mount, String> {
         || foreign(parsed.volume_options.is_some(), Type::Volume)
         || foreign(parsed.tmpfs_options.is_some(), Type::Tmpfs)
     {
-        return Err("some options do not match the type of the mount".into());
+        return Err(InvalidValue::new("some options do not match the type of the mount"));
     }
     let bind = parsed.bind_options.unwrap_or_default();
     if (bind.readonlynonrecursive || bind.readonlyforcerecursive) && !parsed.readonly {
-        return Err("bind-recursive=writable and bind-recursive=readonly require readonly".into());
+        return Err(InvalidValue::new(
+            "bind-recursive=writable and bind-recursive=readonly require readonly",
+        ));
     }
     if bind.readonlyforcerecursive && bind.propagation() != Propagation::Rprivate {
-        return Err("bind-recursive=readonly requires bind-propagation=rprivate".into());
+        return Err(InvalidValue::new(
+            "bind-recursive=readonly requires bind-propagation=rprivate",
+        ));
     }
     match (kind, parsed.source.as_str()) {
-        _ if parsed.target.is_empty() => return Err("missing target=PATH".into()),
-        (Type::Bind, "") => return Err("missing source=PATH of the bind mount".into()),
+        _ if parsed.target.is_empty() => return Err(InvalidValue::new("missing target=PATH")),
+        (Type::Bind, "") => return Err(InvalidValue::new("missing source=PATH of the bind mount")),
         (Type::Bind, source) if !is_absolute(source) => {
-            return Err(format!(
+            return Err(InvalidValue::new(format!(
                 "source={source}: write an absolute path, or a relative one as ./…"
-            ));
+            )));
         }
         (Type::Volume, source) if source.starts_with('/') => {
-            return Err(format!("source={source} is a path: use type=bind"));
+            return Err(InvalidValue::new(format!("source={source} is a path: use type=bind")));
         }
         _ => {}
     }
     if !is_absolute(&parsed.target) {
-        return Err(format!("target={}: write an absolute path", parsed.target));
+        return Err(InvalidValue::new(format!("target={}: write an absolute path", parsed.target)));
     }
     Ok(parsed)
 }
 
 /// A path that begins in the working folder as a whole path, without asking whether it is there.
-fn from_here(path: &str) -> Result<String, String> {
+fn from_here(path: &str) -> Result<String, InvalidValue> {
     if !(path == "." || path == ".." || path.starts_with("./") || path.starts_with("../")) {
         return Ok(path.to_owned());
     }
-    let here =
-        std::env::current_dir().map_err(|e| format!("cannot read the working directory: {e}"))?;
+    let here = std::env::current_dir()
+        .map_err(|e| InvalidValue::new(format!("cannot read the working directory: {e}")))?;
     let mut whole = here;
     for part in Path::new(path).components() {
         match part {
@@ -71,10 +76,10 @@ fn from_here(path: &str) -> Result<String, String> {
     whole
         .into_os_string()
         .into_string()
-        .map_err(|_| "the path of the working directory is not UTF-8".into())
+        .map_err(|_| InvalidValue::new("the path of the working directory is not UTF-8"))
 }
 
-fn set(mount: &mut Mount, field: &Field) -> Result<(), String> {
+fn set(mount: &mut Mount, field: &Field) -> Result<(), InvalidValue> {
     // Flags need no value.
     match field.key.as_str() {
         "readonly" | "ro" => mount.readonly = field.flag()?,
@@ -85,7 +90,7 @@ fn set(mount: &mut Mount, field: &Field) -> Result<(), String> {
     Ok(())
 }
 
-fn set_value(mount: &mut Mount, key: &str, value: &str) -> Result<(), String> {
+fn set_value(mount: &mut Mount, key: &str, value: &str) -> Result<(), InvalidValue> {
     let word = value.to_ascii_lowercase();
     match key {
         "type" => mount.set_type(match word.as_str() {
@@ -94,7 +99,11 @@ fn set_value(mount: &mut Mount, key: &str, value: &str) -> Result<(), String> {
             "tmpfs" => Type::Tmpfs,
             "npipe" => Type::Npipe,
             "cluster" => Type::Cluster,
-            _ => return Err("the type must be bind, volume, tmpfs, npipe or cluster".into()),
+            _ => {
+                return Err(InvalidValue::new(
+                    "the type must be bind, volume, tmpfs, npipe or cluster",
+                ));
+            }
         }),
         "source" | "src" => mount.source = from_here(value)?,
         "target" | "dst" | "destination" => mount.target = value.into(),
@@ -103,7 +112,7 @@ fn set_value(mount: &mut Mount, key: &str, value: &str) -> Result<(), String> {
             "consistent" => Consistency::Consistent,
             "cached" => Consistency::Cached,
             "delegated" => Consistency::Delegated,
-            _ => return Err("write default, consistent, cached or delegated".into()),
+            _ => return Err(InvalidValue::new("write default, consistent, cached or delegated")),
         }),
         "bind-propagation" => bind(mount).set_propagation(match word.as_str() {
             "rprivate" => Propagation::Rprivate,
@@ -113,7 +122,9 @@ fn set_value(mount: &mut Mount, key: &str, value: &str) -> Result<(), String> {
             "rslave" => Propagation::Rslave,
             "slave" => Propagation::Slave,
             _ => {
-                return Err("write private, rprivate, shared, rshared, slave or rslave".into());
+                return Err(InvalidValue::new(
+                    "write private, rprivate, shared, rshared, slave or rslave",
+                ));
             }
         }),
         "bind-recursive" => match word.as_str() {
@@ -121,7 +132,7 @@ fn set_value(mount: &mut Mount, key: &str, value: &str) -> Result<(), String> {
             "disabled" => bind(mount).nonrecursive = true,
             "writable" => bind(mount).readonlynonrecursive = true,
             "readonly" => bind(mount).readonlyforcerecursive = true,
-            _ => return Err("write enabled, disabled, writable or readonly".into()),
+            _ => return Err(InvalidValue::new("write enabled, disabled, writable or readonly")),
         },
         "volume-subpath" => volume(mount).subpath = value.into(),
         "volume-label" => volume(mount).labels.extend(pairs(&[label(value)?])),
@@ -135,9 +146,10 @@ fn set_value(mount: &mut Mount, key: &str, value: &str) -> Result<(), String> {
         "tmpfs-size" => tmpfs(mount).size_bytes = memory_bytes(value)?,
         "tmpfs-mode" => {
             let mode = u32::from_str_radix(value, 8).ok().filter(|mode| *mode <= 0o7777);
-            tmpfs(mount).mode = mode.ok_or("write an octal mode such as 1777")?;
+            tmpfs(mount).mode =
+                mode.ok_or_else(|| InvalidValue::new("write an octal mode such as 1777"))?;
         }
-        _ => return Err("unknown field".into()),
+        _ => return Err(InvalidValue::new("unknown field")),
     }
     Ok(())
 }

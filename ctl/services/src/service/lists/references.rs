@@ -11,6 +11,7 @@ use skep_ctl_base::{
     objects::Stored,
     resolve::resolve,
 };
+use skep_input::InvalidValue;
 use skep_proto::swarmkit::{
     ConfigReference, ContainerSpec, FileTarget, NetworkAttachmentConfig, RuntimeTarget,
     SecretReference, config_reference,
@@ -32,7 +33,7 @@ pub struct FileReference {
 }
 
 /// What a container gets, from its text: a name alone, or `source=…,target=…,uid=…,gid=…,mode=…`.
-pub fn file_reference(text: &str) -> Result<FileReference, String> {
+pub fn file_reference(text: &str) -> Result<FileReference, InvalidValue> {
     let mut source = String::new();
     let mut ambiguous_mode = None;
     let mut file =
@@ -51,27 +52,29 @@ pub fn file_reference(text: &str) -> Result<FileReference, String> {
                     let digits = value.trim_start_matches("0o");
                     let mode = u32::from_str_radix(digits, 8).ok().filter(|mode| *mode <= 0o7777);
                     file.mode = mode.ok_or_else(|| {
-                        format!("invalid mode '{value}': write an octal mode such as 0400")
+                        InvalidValue::new(format!(
+                            "invalid mode '{value}': write an octal mode such as 0400"
+                        ))
                     })?;
                     ambiguous_mode = (!value.starts_with('0')).then(|| value.to_owned());
                 }
                 _ => {
                     let text = field.text();
-                    return Err(format!(
+                    return Err(InvalidValue::new(format!(
                         "unknown field '{text}': use source, target, uid, gid or mode"
-                    ));
+                    )));
                 }
             }
         }
     }
     if source.is_empty() {
-        return Err("missing source=NAME".into());
+        return Err(InvalidValue::new("missing source=NAME"));
     }
     Ok(FileReference { source, file, ambiguous_mode })
 }
 
 /// A network from its text: a name alone, or `name=…,alias=…,driver-opt=KEY=VALUE`. What is named is looked up later.
-pub fn network(text: &str) -> Result<NetworkAttachmentConfig, String> {
+pub fn network(text: &str) -> Result<NetworkAttachmentConfig, InvalidValue> {
     let mut attachment = NetworkAttachmentConfig::default();
     if !text.contains(['=', ',']) {
         attachment.target = text.trim().to_owned();
@@ -79,23 +82,27 @@ pub fn network(text: &str) -> Result<NetworkAttachmentConfig, String> {
         for field in key_values(text)? {
             match (field.key.as_str(), field.value()?.trim()) {
                 ("name", value) => attachment.target = value.into(),
-                ("alias", "") => return Err("missing name in alias=NAME".into()),
+                ("alias", "") => return Err(InvalidValue::new("missing name in alias=NAME")),
                 // Host names are the same in any case, and engines compare them in lower case.
                 ("alias", value) => attachment.aliases.push(value.to_ascii_lowercase()),
                 ("driver-opt", value) if value.contains('=') => {
                     attachment.driver_attachment_opts.extend(pairs(&[label(value)?]));
                 }
-                ("driver-opt", _) => return Err("write driver-opt=KEY=VALUE".into()),
+                ("driver-opt", _) => return Err(InvalidValue::new("write driver-opt=KEY=VALUE")),
                 _ => {
-                    return Err(format!(
+                    return Err(InvalidValue::new(format!(
                         "unknown field '{}': use name, alias or driver-opt",
                         field.text()
-                    ));
+                    )));
                 }
             }
         }
     }
-    if attachment.target.is_empty() { Err("missing name=NETWORK".into()) } else { Ok(attachment) }
+    if attachment.target.is_empty() {
+        Err(InvalidValue::new("missing name=NETWORK"))
+    } else {
+        Ok(attachment)
+    }
 }
 
 /// An object of the swarm.

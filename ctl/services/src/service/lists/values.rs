@@ -2,19 +2,24 @@
 
 use std::net::IpAddr;
 
+use skep_input::InvalidValue;
 use skep_proto::swarmkit::{
     DiscreteGenericResource, GenericResource, PlacementPreference, SpreadOver,
     container_spec::Ulimit, generic_resource::Resource, placement_preference::Preference,
 };
 
 /// A number of something that nodes have, such as `gpu=2`.
-pub fn generic_resource(text: &str) -> Result<GenericResource, String> {
-    let (kind, value) = text.split_once('=').ok_or("write KIND=NUMBER, such as gpu=2")?;
+pub fn generic_resource(text: &str) -> Result<GenericResource, InvalidValue> {
+    let (kind, value) = text
+        .split_once('=')
+        .ok_or_else(|| InvalidValue::new("write KIND=NUMBER, such as gpu=2"))?;
     let (kind, value) = (kind.trim(), value.trim());
     let value = value.parse().ok().filter(|number: &i64| *number >= 0);
-    let value = value.ok_or("write KIND=NUMBER: named resources cannot be reserved")?;
+    let value = value.ok_or_else(|| {
+        InvalidValue::new("write KIND=NUMBER: named resources cannot be reserved")
+    })?;
     if kind.is_empty() {
-        return Err("write KIND=NUMBER, such as gpu=2".into());
+        return Err(InvalidValue::new("write KIND=NUMBER, such as gpu=2"));
     }
     let discrete = DiscreteGenericResource { kind: kind.into(), value };
     Ok(GenericResource { resource: Some(Resource::DiscreteResourceSpec(discrete)) })
@@ -30,25 +35,25 @@ pub fn generic_kind(resource: &GenericResource) -> String {
 }
 
 /// How tasks are spread, such as `spread=node.labels.zone`.
-pub fn placement_preference(text: &str) -> Result<PlacementPreference, String> {
+pub fn placement_preference(text: &str) -> Result<PlacementPreference, InvalidValue> {
     let refused = "write spread=node.labels.KEY or spread=engine.labels.KEY";
-    let preference = old_preference(text).map_err(|_| refused)?;
+    let preference = old_preference(text).map_err(|_| InvalidValue::new(refused))?;
     let over = text.split_once('=').map_or("", |(_, descriptor)| descriptor);
     let key = over.strip_prefix("node.labels.").or(over.strip_prefix("engine.labels."));
     match key {
         Some(key) if !key.is_empty() && !key.contains([',', '=', ' ']) => Ok(preference),
-        _ => Err(refused.into()),
+        _ => Err(InvalidValue::new(refused)),
     }
 }
 
 /// A placement preference to remove, which need not be valid for new services.
-pub fn old_preference(text: &str) -> Result<PlacementPreference, String> {
+pub fn old_preference(text: &str) -> Result<PlacementPreference, InvalidValue> {
     match text.split_once('=') {
         Some((strategy, over)) if strategy.trim().eq_ignore_ascii_case("spread") => {
             let spread = SpreadOver { spread_descriptor: over.into() };
             Ok(PlacementPreference { preference: Some(Preference::Spread(spread)) })
         }
-        _ => Err("write spread=LABEL".into()),
+        _ => Err(InvalidValue::new("write spread=LABEL")),
     }
 }
 
@@ -56,23 +61,24 @@ pub fn old_preference(text: &str) -> Result<PlacementPreference, String> {
 const HOST_GATEWAY: &str = "host-gateway";
 
 /// A host name and its address, `NAME:ADDR` or `NAME=ADDR`, as a line of /etc/hosts.
-pub fn host(text: &str) -> Result<String, String> {
+pub fn host(text: &str) -> Result<String, InvalidValue> {
     let written = "write NAME:ADDRESS";
-    let (name, address) = text.split_once([':', '=']).ok_or(written)?;
+    let (name, address) = text.split_once([':', '=']).ok_or_else(|| InvalidValue::new(written))?;
     let address = address.trim();
     if name.is_empty() || name.contains(char::is_whitespace) {
-        return Err(written.into());
+        return Err(InvalidValue::new(written));
     }
     if address == HOST_GATEWAY {
         return Ok(format!("{HOST_GATEWAY} {name}"));
     }
     let bare = address.trim_start_matches('[').trim_end_matches(']');
-    let address: IpAddr = bare.parse().map_err(|_| format!("invalid IP address '{address}'"))?;
+    let address: IpAddr =
+        bare.parse().map_err(|_| InvalidValue::new(format!("invalid IP address '{address}'")))?;
     Ok(format!("{address} {name}"))
 }
 
 /// A host name alone, or one of its addresses as [`host`] reads it.
-pub fn host_to_remove(text: &str) -> Result<String, String> {
+pub fn host_to_remove(text: &str) -> Result<String, InvalidValue> {
     if text.contains([':', '=']) { host(text) } else { Ok(text.to_owned()) }
 }
 
@@ -82,15 +88,17 @@ pub fn names_host(removed: &str, line: &str) -> bool {
 }
 
 /// The address of a name server.
-pub fn dns(text: &str) -> Result<String, String> {
+pub fn dns(text: &str) -> Result<String, InvalidValue> {
     let address: Result<IpAddr, _> = text.trim().parse();
-    address
-        .map(|a| a.to_string())
-        .map_err(|_| format!("invalid IP address '{text}'; repeat the option for each DNS server"))
+    address.map(|a| a.to_string()).map_err(|_| {
+        InvalidValue::new(format!(
+            "invalid IP address '{text}'; repeat the option for each DNS server"
+        ))
+    })
 }
 
 /// A domain in which names are looked up; `.` is none.
-pub fn domain(text: &str) -> Result<String, String> {
+pub fn domain(text: &str) -> Result<String, InvalidValue> {
     let allowed = |c: char| c.is_alphanumeric() || matches!(c, '.' | '-' | '_');
     let domain = text.trim();
     if domain == "." {
@@ -99,43 +107,43 @@ pub fn domain(text: &str) -> Result<String, String> {
     let domain = domain.strip_suffix('.').unwrap_or(domain);
     let is_one = domain.chars().all(allowed)
         && domain.split('.').all(|label| !label.is_empty() && !label.starts_with('-'));
-    is_one
-        .then(|| domain.to_owned())
-        .ok_or_else(|| format!("invalid domain '{text}'; repeat the option for each domain"))
+    is_one.then(|| domain.to_owned()).ok_or_else(|| {
+        InvalidValue::new(format!("invalid domain '{text}'; repeat the option for each domain"))
+    })
 }
 
 /// The key of what is to be removed, also where its value is named along.
-pub fn key(text: &str) -> Result<String, String> {
+pub fn key(text: &str) -> Result<String, InvalidValue> {
     given(text.split('=').next().unwrap_or_default())
 }
 
 /// Where a mount to be removed is.
-pub fn target(text: &str) -> Result<String, String> {
+pub fn target(text: &str) -> Result<String, InvalidValue> {
     let path = text.trim_end_matches('/');
     Ok(if path.is_empty() { text } else { path }.to_owned())
 }
 
 /// Any text but none.
-pub fn given(text: &str) -> Result<String, String> {
-    if text.trim().is_empty() { Err("empty value".into()) } else { Ok(text.to_owned()) }
+pub fn given(text: &str) -> Result<String, InvalidValue> {
+    if text.trim().is_empty() { Err(InvalidValue::new("empty value")) } else { Ok(text.to_owned()) }
 }
 
 /// One word; several or none are an error.
-pub fn word(text: &str) -> Result<String, String> {
+pub fn word(text: &str) -> Result<String, InvalidValue> {
     let word = text.trim();
     if word.is_empty() || word.contains([',', ' ']) {
-        return Err("repeat the option for each value".into());
+        return Err(InvalidValue::new("repeat the option for each value"));
     }
     Ok(word.to_owned())
 }
 
 /// A setting of the kernel, `KEY=VALUE`, also with the white space that it has in sysctl.conf.
-pub fn sysctl(text: &str) -> Result<String, String> {
+pub fn sysctl(text: &str) -> Result<String, InvalidValue> {
     match text.split_once('=').map(|(key, value)| (key.trim(), value.trim())) {
         Some((key, value)) if !key.is_empty() && !key.contains(char::is_whitespace) => {
             Ok(format!("{key}={value}"))
         }
-        _ => Err("write KEY=VALUE, such as net.core.somaxconn=1024".into()),
+        _ => Err(InvalidValue::new("write KEY=VALUE, such as net.core.somaxconn=1024")),
     }
 }
 
@@ -159,24 +167,31 @@ const ULIMITS: [&str; 15] = [
 ];
 
 /// A limit of the kernel, `NAME=SOFT` or `NAME=SOFT:HARD`; -1 is no limit.
-pub fn ulimit(text: &str) -> Result<Ulimit, String> {
+pub fn ulimit(text: &str) -> Result<Ulimit, InvalidValue> {
     let number = |text: &str| {
         let number: Option<i64> = text.trim().parse().ok().filter(|number| *number >= -1);
         number.ok_or_else(|| {
-            format!("invalid number '{text}'; write NAME=SOFT:HARD, -1 for no limit")
+            InvalidValue::new(format!(
+                "invalid number '{text}'; write NAME=SOFT:HARD, -1 for no limit"
+            ))
         })
     };
-    let (name, limits) = text.split_once('=').ok_or("write NAME=SOFT or NAME=SOFT:HARD")?;
+    let (name, limits) = text
+        .split_once('=')
+        .ok_or_else(|| InvalidValue::new("write NAME=SOFT or NAME=SOFT:HARD"))?;
     let name = name.trim().to_ascii_lowercase();
     if !ULIMITS.contains(&name.as_str()) {
-        return Err(format!("unknown ulimit '{name}': use {}", ULIMITS.join(", ")));
+        return Err(InvalidValue::new(format!(
+            "unknown ulimit '{name}': use {}",
+            ULIMITS.join(", ")
+        )));
     }
     let (soft, hard) = match limits.split_once(':') {
         Some((soft, hard)) => (number(soft)?, number(hard)?),
         None => (number(limits)?, number(limits)?),
     };
     if hard != -1 && (soft == -1 || soft > hard) {
-        return Err("the soft limit exceeds the hard limit".into());
+        return Err(InvalidValue::new("the soft limit exceeds the hard limit"));
     }
     Ok(Ulimit { name, soft, hard })
 }

@@ -19,6 +19,7 @@ use skep_ctl_base::{
     name_arg::NameArg,
     session::Session,
 };
+use skep_input::InvalidValue;
 use skep_proto::{
     log_notice::is_notice,
     swarmkit::{LogMessage, LogSelector, LogStream as LogStreamKind, LogSubscriptionOptions},
@@ -180,12 +181,14 @@ fn with_names(text: &str, labels: &Option<Labels>) -> String {
 }
 
 /// The wire counts from the end by negative numbers, one further: -1 is no line, -2 the last one; 0 is all.
-fn tail(text: &str) -> Result<i64, String> {
+fn tail(text: &str) -> Result<i64, InvalidValue> {
     if text == "all" {
         return Ok(0);
     }
     let count: Option<i64> = text.parse().ok().filter(|count| *count >= 0);
-    count.map(|count| -count - 1).ok_or_else(|| "write a number of lines, or all".into())
+    count
+        .map(|count| -count - 1)
+        .ok_or_else(|| InvalidValue::new("write a number of lines, or all"))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use skep_ctl_base::input::wire_duration;
-use skep_input::duration::duration;
+use skep_input::{InvalidValue, duration::duration};
 use skep_proto::swarmkit::{
     ContainerSpec, Privileges,
     container_spec::Isolation as WireIsolation,
@@ -67,7 +67,7 @@ enum Isolation {
 pub struct CommandLine(pub Vec<String>);
 
 /// A command line from its text.
-pub fn command_line(text: &str) -> Result<CommandLine, String> {
+pub fn command_line(text: &str) -> Result<CommandLine, InvalidValue> {
     command_words(text).map(CommandLine)
 }
 
@@ -116,7 +116,7 @@ impl ContainerOptions {
 }
 
 /// A signal by name or number; nothing for the image's own.
-fn signal(text: &str) -> Result<String, String> {
+fn signal(text: &str) -> Result<String, InvalidValue> {
     const NAMES: &str = "ABRT ALRM BUS CHLD CLD CONT FPE HUP ILL INT IO IOT KILL PIPE POLL PROF PWR QUIT SEGV STKFLT \
                          STOP SYS TERM TRAP TSTP TTIN TTOU URG USR1 USR2 VTALRM WINCH XCPU XFSZ";
     let upper = text.to_ascii_uppercase();
@@ -127,24 +127,24 @@ fn signal(text: &str) -> Result<String, String> {
     if text.is_empty() || is_number || is_real_time || NAMES.split(' ').any(|n| n == name) {
         Ok(text.to_owned())
     } else {
-        Err("write a signal such as SIGTERM or 15".into())
+        Err(InvalidValue::new("write a signal such as SIGTERM or 15"))
     }
 }
 
 /// A folder in the container by its whole path; nothing for the image's own.
-fn folder(text: &str) -> Result<String, String> {
+fn folder(text: &str) -> Result<String, InvalidValue> {
     if text.is_empty() || is_absolute(text) {
         Ok(text.to_owned())
     } else {
-        Err("write an absolute path".into())
+        Err(InvalidValue::new("write an absolute path"))
     }
 }
 
-fn credential_spec(text: &str) -> Result<Source, String> {
+fn credential_spec(text: &str) -> Result<Source, InvalidValue> {
     match text.split_once("://") {
         Some(("config", name)) if !name.is_empty() => Ok(Source::Config(name.into())),
         Some(("file", name)) if !name.is_empty() => Ok(Source::File(name.into())),
         Some(("registry", name)) if !name.is_empty() => Ok(Source::Registry(name.into())),
-        _ => Err("write file://NAME, registry://NAME or config://NAME".into()),
+        _ => Err(InvalidValue::new("write file://NAME, registry://NAME or config://NAME")),
     }
 }

@@ -87,7 +87,7 @@ fn test(command: &str) -> Result<Vec<String>, Failure> {
     if !command.trim_start().starts_with("[\"") {
         return Ok(vec!["CMD-SHELL".into(), command.into()]);
     }
-    let words = command_words(command).map_err(Failure::Usage)?;
+    let words = command_words(command).map_err(|error| Failure::Usage(error.to_string()))?;
     match words.first().map(String::as_str) {
         Some("CMD" | "CMD-SHELL" | "NONE") => Ok(words),
         _ => {

@@ -1,6 +1,9 @@
 //! Resource limits and reservations.
 
-use skep_input::quantities::{memory_bytes, nano_cpus};
+use skep_input::{
+    InvalidValue,
+    quantities::{memory_bytes, nano_cpus},
+};
 use skep_proto::swarmkit::{Resources, TaskSpec};
 
 use super::container_of;
@@ -60,6 +63,6 @@ impl ResourceOptions {
     }
 }
 
-fn swap_bytes(text: &str) -> Result<i64, String> {
+fn swap_bytes(text: &str) -> Result<i64, InvalidValue> {
     if text.trim() == "-1" { Ok(-1) } else { memory_bytes(text) }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use skep_ctl_base::input::wire_duration;
-use skep_input::duration::duration;
+use skep_input::{InvalidValue, duration::duration};
 use skep_proto::swarmkit::{
     UpdateConfig,
     update_config::{FailureAction, UpdateOrder},
@@ -156,7 +156,9 @@ impl RolloutOptions {
     }
 }
 
-fn ratio(text: &str) -> Result<f32, String> {
+fn ratio(text: &str) -> Result<f32, InvalidValue> {
     let ratio: Option<f32> = text.parse().ok();
-    ratio.filter(|r| (0.0..=1.0).contains(r)).ok_or_else(|| "write a number from 0 to 1".into())
+    ratio
+        .filter(|r| (0.0..=1.0).contains(r))
+        .ok_or_else(|| InvalidValue::new("write a number from 0 to 1"))
 }

@@ -2,10 +2,10 @@
 
 use std::{
     collections::HashMap,
-    io::{Read as _, Write as _},
+    io::{self, Read as _, Write as _},
     path::PathBuf,
     process::{Command, Stdio},
-    sync::{Mutex, PoisonError, mpsc},
+    sync::{Arc, Mutex, PoisonError, mpsc},
     time::Duration,
 };
 
@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use skep_ctl_base::{errors::Failure, input};
 use skep_proto::swarmkit::container_spec::PullOptions;
 use skep_shapes::image::{DOCKER_HUB_LOGIN, ImageReference};
+use tokio::task::JoinError;
 use zeroize::Zeroizing;
 
 /// Long enough to confirm a keychain's prompt, and short enough that a helper cannot block a script.
@@ -24,8 +25,26 @@ const HELPER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The user name with which a helper marks its secret as an identity token.
 const TOKEN_USER: &str = "<token>";
 
-/// Credentials in the format of the header `X-Registry-Auth`, if there are any. Errors never contain credentials.
-type Auth = Result<Option<Zeroizing<String>>, String>;
+/// Why there are no credentials for a registry. No variant contains credentials.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum CredentialsError {
+    #[error("no credentials for {registry}; run 'docker login {registry}'")]
+    Missing { registry: String },
+    #[error("invalid credentials for {registry}; run 'docker login {registry}' again")]
+    Invalid { registry: String },
+    #[error("{program}: cannot run it: {cause}")]
+    HelperNotStarted { program: String, cause: Arc<io::Error> },
+    #[error("{program}: no answer within {HELPER_TIMEOUT:?}")]
+    HelperTimedOut { program: String },
+    #[error("{program} failed; run 'echo {registry} | {program} get' to see why")]
+    HelperFailed { program: String, registry: String },
+    /// The thread that reads the credentials panicked or was cancelled.
+    #[error(transparent)]
+    Interrupted(Arc<JoinError>),
+}
+
+/// Credentials in the format of the header `X-Registry-Auth`, if there are any.
+type Auth = Result<Option<Zeroizing<String>>, CredentialsError>;
 
 /// The credentials of `docker login`.
 pub struct Credentials {
@@ -53,7 +72,7 @@ impl Credentials {
     /// Returns the credentials for the registry of this image, in the format that engines expect.
     pub fn of_image(&self, image: &str) -> Result<PullOptions, Failure> {
         let registry = registry(image);
-        let missing = || format!("no credentials for {registry}; run 'docker login {registry}'");
+        let missing = || CredentialsError::Missing { registry: registry.to_owned() };
         let auth = self.auth(image).and_then(|auth| auth.ok_or_else(missing));
         let auth =
             auth.map_err(|why| Failure::Invalid(format!("{}: {why}", self.path.display())))?;
@@ -101,8 +120,7 @@ fn from_file(config: &Value, registry: &str) -> Auth {
     let Some(auth) = entry["auth"].as_str().filter(|auth| !auth.is_empty()) else {
         return Ok(None);
     };
-    let invalid =
-        || format!("invalid credentials for {registry}; run 'docker login {registry}' again");
+    let invalid = || CredentialsError::Invalid { registry: registry.to_owned() };
     let pair = Zeroizing::new(BASE64_STANDARD.decode(auth).map_err(|_| invalid())?);
     let pair = std::str::from_utf8(&pair).map_err(|_| invalid())?;
     let (username, password) = pair.split_once(':').ok_or_else(invalid)?;
@@ -111,7 +129,7 @@ fn from_file(config: &Value, registry: &str) -> Auth {
 }
 
 fn from_helper(program: &str, registry: &str) -> Auth {
-    let output = run_helper(program, registry).map_err(|why| format!("{program}: {why}"))?;
+    let output = run_helper(program, registry)?;
     if output.contains("credentials not found") {
         return Ok(None);
     }
@@ -120,15 +138,21 @@ fn from_helper(program: &str, registry: &str) -> Auth {
         (_, Some("")) => Ok(None),
         (Some(TOKEN_USER), Some(token)) => Ok(Some(encode(registry, "", "", token))),
         (Some(username), Some(password)) => Ok(Some(encode(registry, username, password, ""))),
-        _ => Err(format!("{program} failed; run 'echo {registry} | {program} get' to see why")),
+        _ => Err(CredentialsError::HelperFailed {
+            program: program.to_owned(),
+            registry: registry.to_owned(),
+        }),
     }
 }
 
 /// Returns the standard output of a credential helper.
-fn run_helper(program: &str, registry: &str) -> Result<Zeroizing<String>, String> {
+fn run_helper(program: &str, registry: &str) -> Result<Zeroizing<String>, CredentialsError> {
     let mut command = Command::new(program);
     command.arg("get").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
-    let mut child = command.spawn().map_err(|error| format!("cannot run it: {error}"))?;
+    let mut child = command.spawn().map_err(|error| CredentialsError::HelperNotStarted {
+        program: program.to_owned(),
+        cause: Arc::new(error),
+    })?;
     // If the helper exits without reading, its output shows the failure.
     let _ = child.stdin.take().map(|mut stdin| stdin.write_all(registry.as_bytes()));
     let (stdout, (sender, receiver)) = (child.stdout.take(), mpsc::channel());
@@ -140,7 +164,7 @@ fn run_helper(program: &str, registry: &str) -> Result<Zeroizing<String>, String
     let output = receiver.recv_timeout(HELPER_TIMEOUT);
     // It has usually exited already.
     let _ = child.kill().and_then(|()| child.wait());
-    output.map_err(|_| format!("no answer within {HELPER_TIMEOUT:?}"))
+    output.map_err(|_| CredentialsError::HelperTimedOut { program: program.to_owned() })
 }
 
 fn encode(registry: &str, username: &str, password: &str, token: &str) -> Zeroizing<String> {

@@ -7,10 +7,10 @@ use std::{
 
 use futures::{StreamExt as _, stream};
 use skep_proto::swarmkit::Platform;
-use skep_registry::{Distribution, Registry};
+use skep_registry::{Distribution, Registry, RegistryError};
 use skep_shapes::image::ImageReference;
 
-use super::Credentials;
+use super::{Credentials, login::CredentialsError};
 
 /// Maximum number of registries that are asked concurrently.
 const REGISTRIES_MAX: usize = 32;
@@ -26,8 +26,18 @@ pub struct Pinned {
     pub platforms: Vec<Platform>,
 }
 
+/// Why the lookup of an image failed. All images of an unreachable registry share one error.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum LookupError {
+    #[error(transparent)]
+    Registry(Arc<RegistryError>),
+    /// The registry was asked without credentials, because they could not be read.
+    #[error("{registry}; {credentials}")]
+    WithoutCredentials { registry: Arc<RegistryError>, credentials: CredentialsError },
+}
+
 /// The result of a lookup, or the cause of its failure.
-pub type Lookup = Result<Pinned, String>;
+pub type Lookup = Result<Pinned, LookupError>;
 
 /// Looks up each image. Invalid references are left out: the manager rejects them with its own error.
 pub async fn look_up(images: BTreeSet<&str>) -> BTreeMap<String, Lookup> {
@@ -51,10 +61,10 @@ async fn in_registry(
     let registry = Registry::of(first);
     let first_name = (*first_name).to_owned();
     let auth = tokio::task::spawn_blocking(move || saved.map_or(Ok(None), |s| s.auth(&first_name)));
-    let auth = auth.await.unwrap_or_else(|error| Err(error.to_string()));
+    let auth = auth.await.unwrap_or_else(|error| Err(CredentialsError::Interrupted(error.into())));
     let header = auth.as_ref().ok().and_then(Option::as_ref);
     let credentials = header.and_then(|header| skep_registry::Credentials::read(header));
-    let unreachable = OnceLock::<String>::new();
+    let unreachable = OnceLock::<LookupError>::new();
     let (registry, auth, credentials, unreachable) = (&registry, &auth, &credentials, &unreachable);
     let lookups = Vec::from_iter(images.iter().map(|(name, image)| async move {
         if let Some(cause) = unreachable.get() {
@@ -63,10 +73,13 @@ async fn in_registry(
         let lookup = match (registry.inspect(image, credentials.as_ref()).await, auth) {
             (Ok(found), _) => Ok(pinned(name, image, found)),
             (Err(error), _) if error.is_unreachable() => {
-                Err(unreachable.get_or_init(|| error.to_string()).clone())
+                Err(unreachable.get_or_init(|| LookupError::Registry(error.into())).clone())
             }
-            (Err(error), Err(why)) => Err(format!("{error}; {why}")),
-            (Err(error), Ok(_)) => Err(error.to_string()),
+            (Err(error), Err(cause)) => Err(LookupError::WithoutCredentials {
+                registry: error.into(),
+                credentials: cause.clone(),
+            }),
+            (Err(error), Ok(_)) => Err(LookupError::Registry(error.into())),
         };
         ((*name).to_owned(), lookup)
     }));

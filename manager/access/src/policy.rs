@@ -131,8 +131,10 @@ impl FromStr for Exception {
             "replicas" => {
                 value.parse().map(Exception::Replicas).map_err(|_| "write replicas=500".to_owned())
             }
-            "cpus" => nano_cpus(value).map(Exception::Cpus),
-            "memory" => memory_bytes(value).map(Exception::Memory),
+            "cpus" => nano_cpus(value).map(Exception::Cpus).map_err(|error| error.to_string()),
+            "memory" => {
+                memory_bytes(value).map(Exception::Memory).map_err(|error| error.to_string())
+            }
             _ => Err(expected()),
         }
     }

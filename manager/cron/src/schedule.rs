@@ -154,7 +154,7 @@ impl std::fmt::Display for Schedule {
 }
 
 fn every(interval: &str) -> Result<Times, String> {
-    let interval = duration(interval)?;
+    let interval = duration(interval).map_err(|error| error.to_string())?;
     let seconds = i64::try_from(interval.as_secs())
         .ok()
         .filter(|seconds| *seconds > 0 && interval.subsec_nanos() == 0);

@@ -39,7 +39,7 @@ pub fn dead_manager_after(spec: &ClusterSpec) -> Result<Option<Duration>, String
     let Some(text) = labels.and_then(|labels| labels.get(DEAD_AFTER_LABEL)) else {
         return Ok(None);
     };
-    let after = skep_input::duration::duration(text.trim())?;
+    let after = skep_input::duration::duration(text.trim()).map_err(|error| error.to_string())?;
     match after {
         Duration::ZERO => Ok(None),
         after if after < DEAD_MANAGER_AFTER_MIN => Err(format!(

@@ -138,7 +138,9 @@ pub fn read<T>(
 
 /// The value of a label that is a duration.
 pub fn duration(spec: &ServiceSpec, label: &'static str) -> Result<Option<Duration>, InvalidLabel> {
-    read(spec, label, skep_input::duration::duration)
+    read(spec, label, |text| {
+        skep_input::duration::duration(text).map_err(|error| error.to_string())
+    })
 }
 
 /// Reads a switch, in the spellings of YAML and of Go.

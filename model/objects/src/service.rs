@@ -71,7 +71,7 @@ pub fn is_ingress_port(port: &PortConfig) -> bool {
 /// to write instead.
 pub fn lost_after(spec: &ServiceSpec) -> Result<Option<Duration>, String> {
     let text = label(spec, LOST_AFTER_LABEL);
-    text.map(skep_input::duration::duration).transpose()
+    text.map(skep_input::duration::duration).transpose().map_err(|error| error.to_string())
 }
 
 /// How many tasks with this spec may be away at a time because they move: [`MAX_UNAVAILABLE_LABEL`]. The error says what to

@@ -37,13 +37,11 @@ pub async fn open(
     Ok((sender, response?.into_inner().into()))
 }
 
-/// Makes a call without input, and reads the whole response. An error of the engine becomes a status.
-pub async fn ask(
-    backend: &Backend,
-    call: ContainerCall,
-) -> Result<(ContainerHead, Vec<u8>), Status> {
+/// Makes a call without input, and returns the response body. An error of the engine becomes a status.
+pub async fn ask(backend: &Backend, call: ContainerCall) -> Result<Vec<u8>, Status> {
     let (_sender, mut receiver) = open(backend, call).await?;
-    Ok((receiver.success().await?, receiver.body().await?))
+    receiver.success().await?;
+    receiver.body().await
 }
 
 /// The sending half. When the other side no longer reads, frames are dropped: the receiving half tells why.

@@ -54,8 +54,13 @@ pub struct Registry {
     endpoints: OnceCell<Endpoints>,
 }
 
+struct Mirror {
+    url: Url,
+    client: Client,
+}
+
 struct Endpoints {
-    mirrors: Vec<(Url, Client)>,
+    mirrors: Vec<Mirror>,
     url: Url,
     client: Client,
 }
@@ -82,7 +87,7 @@ impl Registry {
             let endpoints = self.endpoints.get_or_try_init(|| self.endpoints()).await?;
             // Mirrors share half of the time, so that a silent one leaves time for the others and for the registry.
             let mirror_timeout = self.timeout.div_f64(2.0 * endpoints.mirrors.len().max(1) as f64);
-            for (url, client) in &endpoints.mirrors {
+            for Mirror { url, client } in &endpoints.mirrors {
                 let lookup = Repository::new(client, url, image, None).inspect();
                 if let Ok(Ok(found)) = timeout(mirror_timeout, lookup).await {
                     return Ok(found);
@@ -109,7 +114,7 @@ impl Registry {
         for url in mirror_urls {
             let name = url.authority().rsplit('@').next().unwrap_or_default();
             let client = Client::new(&settings, name, &url).await?;
-            mirrors.push((url, client));
+            mirrors.push(Mirror { url, client });
         }
         let url = Url::parse(&format!("https://{host}")).map_err(|e| failed(e.to_string()))?;
         Ok(Endpoints { mirrors, client: Client::new(&settings, host, &url).await?, url })

@@ -39,7 +39,13 @@ pub struct Admission {
 /// A guard, and the server for the client that it admitted last.
 pub(super) struct Guarded {
     guard: Box<dyn Guard>,
-    last: Mutex<Option<(Admission, Server)>>,
+    last: Mutex<Option<ClientServer>>,
+}
+
+/// The server that was built for one client.
+struct ClientServer {
+    client: Admission,
+    server: Server,
 }
 
 impl Server {
@@ -91,15 +97,15 @@ impl Server {
 impl Guarded {
     fn server_for(&self, client: &Admission, context: &Context) -> Server {
         let mut last = self.last.lock();
-        if let Some((_, server)) = last.as_ref().filter(|(known, _)| known == client) {
-            return server.clone();
+        if let Some(last) = last.as_ref().filter(|last| last.client == *client) {
+            return last.server.clone();
         }
         let server = Server::of(Context {
             backend: context.backend.clone().with_identity(client.identity.clone()),
             engine: context.engine.clone().filter(|_| client.is_admin),
             ..context.clone()
         });
-        *last = Some((client.clone(), server.clone()));
+        *last = Some(ClientServer { client: client.clone(), server: server.clone() });
         server
     }
 }

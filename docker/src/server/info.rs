@@ -100,8 +100,8 @@ async fn swarm(backend: &Backend, status: &GetStatusResponse) -> Value {
         if let Some(reason) = no_leader {
             shape["Error"] = ApiError::from(reason).to_string().into();
         }
-        match counts(swarm).await {
-            Ok((nodes, managers, cluster)) => {
+        match summary(swarm).await {
+            Ok(SwarmSummary { nodes, managers, cluster }) => {
                 shape["Nodes"] = nodes.into();
                 shape["Managers"] = managers.len().into();
                 shape["RemoteManagers"] = managers.into();
@@ -113,8 +113,14 @@ async fn swarm(backend: &Backend, status: &GetStatusResponse) -> Value {
     shape
 }
 
-/// How many nodes there are, the managers among them, and the swarm itself.
-async fn counts(mut swarm: Swarm) -> Result<(usize, Vec<Value>, Value), ApiError> {
+/// The fields of `GET /info` that only a manager has.
+struct SwarmSummary {
+    nodes: usize,
+    managers: Vec<Value>,
+    cluster: Value,
+}
+
+async fn summary(mut swarm: Swarm) -> Result<SwarmSummary, ApiError> {
     let nodes = swarm.list_nodes(ListNodesRequest::default()).await?.into_inner().nodes;
     let nodes = machines::present_all(nodes);
     let managers = nodes.iter().filter_map(|node| {
@@ -122,7 +128,7 @@ async fn counts(mut swarm: Swarm) -> Result<(usize, Vec<Value>, Value), ApiError
     });
     let managers = managers.collect();
     let cluster = cluster(&mut swarm).await?;
-    Ok((nodes.len(), managers, json!(ClusterInfo::from(&cluster))))
+    Ok(SwarmSummary { nodes: nodes.len(), managers, cluster: json!(ClusterInfo::from(&cluster)) })
 }
 
 /// A machine without an engine: it runs no containers.

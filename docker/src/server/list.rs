@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use super::{error::ApiError, reply::Json};
-use crate::backend::{ANSWER_TIME_MAX, Paged, Pages};
+use crate::backend::{ANSWER_TIME_MAX, FirstPage, Paged, Pages};
 
 /// The longest list that is serialized on an async thread. Thousands of objects would delay the heartbeats of workers.
 const SHORT_LIST_MAX: usize = 200;
@@ -95,16 +95,16 @@ impl Array {
 /// Responds with a list whose later pages are made as the client reads them. After an error it has no end, so no client takes it
 /// for complete.
 pub async fn paged<T: Paged>(
-    (first, rest): (Vec<T>, Option<Pages<T>>),
+    FirstPage { objects, rest }: FirstPage<T>,
     mut writer: impl PageWriter<T>,
 ) -> Result<Response, ApiError> {
     let mut array = Array { text: b"[".into(), separator: None };
-    writer.write(first, &mut array).await?;
+    writer.write(objects, &mut array).await?;
     let first = take(&mut array.text);
     let body = match rest {
         None => Body::from([&first, END].concat()),
         Some(pages) => {
-            let rest = stream::try_unfold((pages, writer, array), next_piece);
+            let rest = stream::try_unfold(Unwritten { pages, writer, array }, next_piece);
             let pieces =
                 stream::iter([Ok(first)]).chain(rest).chain(stream::iter([Ok(END.into())]));
             Body::from_stream(pieces)
@@ -114,14 +114,19 @@ pub async fn paged<T: Paged>(
     Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
 }
 
-type Unwritten<T, W> = (Pages<T>, W, Array);
+/// The pages of a list that are still to be written.
+struct Unwritten<T: Paged, W> {
+    pages: Pages<T>,
+    writer: W,
+    array: Array,
+}
 
 async fn next_piece<T: Paged, W: PageWriter<T>>(
-    (mut pages, mut writer, mut array): Unwritten<T, W>,
+    Unwritten { mut pages, mut writer, mut array }: Unwritten<T, W>,
 ) -> Result<Option<(Vec<u8>, Unwritten<T, W>)>, ApiError> {
     let Some(page) = pages.next_page().await? else { return Ok(None) };
     writer.write(page, &mut array).await?;
-    Ok(Some((take(&mut array.text), (pages, writer, array))))
+    Ok(Some((take(&mut array.text), Unwritten { pages, writer, array })))
 }
 
 fn not_written(error: impl Display) -> ApiError {

@@ -36,12 +36,19 @@ static STATIC_TABLE: [(&str, &str); 61] = [
     ("www-authenticate", ""),
 ];
 
+/// The lengths of a field in the dynamic table, in bytes.
+#[derive(Debug)]
+struct FieldLengths {
+    name: u16,
+    value: u16,
+}
+
 /// Decodes the header blocks of a connection. It must see all of them, in order.
 pub struct Decoder {
     /// Names and values of the dynamic table, the oldest first.
     text: Vec<u8>,
     /// The lengths of each name and value in `text`.
-    lengths: Vec<(u16, u16)>,
+    lengths: Vec<FieldLengths>,
     table_bytes_max: usize,
 }
 
@@ -101,7 +108,9 @@ impl Decoder {
             return Ok((name.as_bytes(), value.as_bytes()));
         }
         let mut end = self.text.len();
-        for (number, (name, value)) in (STATIC_TABLE.len() + 1..).zip(self.lengths.iter().rev()) {
+        for (number, FieldLengths { name, value }) in
+            (STATIC_TABLE.len() + 1..).zip(self.lengths.iter().rev())
+        {
             let start = end - usize::from(name + value);
             if number == index {
                 return Ok(self.text[start..end].split_at(usize::from(*name)));
@@ -119,7 +128,7 @@ impl Decoder {
         if room.is_some() {
             self.text.extend_from_slice(name);
             self.text.extend_from_slice(value);
-            self.lengths.push((name.len() as u16, value.len() as u16));
+            self.lengths.push(FieldLengths { name: name.len() as u16, value: value.len() as u16 });
         }
     }
 
@@ -134,7 +143,7 @@ impl Decoder {
 
     fn evict_to(&mut self, bytes: usize) {
         while self.text.len() + self.lengths.len() * FIELD_OVERHEAD_BYTES > bytes {
-            let (name, value) = self.lengths.remove(0);
+            let FieldLengths { name, value } = self.lengths.remove(0);
             self.text.drain(..usize::from(name + value));
         }
     }

@@ -48,7 +48,8 @@ pub(crate) fn items(template: &str, is_strict: bool) -> Result<Vec<Item<'_>>, Er
                 closed
             }),
         };
-        (rest, trims_start) = closed.map_err(|kind| Error { at, kind })?;
+        Closed { rest, has_trim_marker: trims_start } =
+            closed.map_err(|kind| Error { at, kind })?;
     }
     if !rest.is_empty() {
         items.push(Item::Text(Text { text: rest, trims_start, trims_end: false }));
@@ -56,15 +57,21 @@ pub(crate) fn items(template: &str, is_strict: bool) -> Result<Vec<Item<'_>>, Er
     Ok(items)
 }
 
-/// What follows `}}`, and whether that had a trim marker.
-type Closed<'t> = (&'t str, bool);
+/// The end of an action.
+struct Closed<'t> {
+    /// The text after `}}`.
+    rest: &'t str,
+    has_trim_marker: bool,
+}
 
 /// Reads `}}` with the white space before it.
 fn close(rest: &str) -> Option<Closed<'_>> {
     let blank = rest.trim_start_matches(SPACES);
     match blank.strip_prefix("-}}") {
-        Some(after) if blank.len() < rest.len() => Some((after, true)),
-        _ => Some((blank.strip_prefix("}}")?, false)),
+        Some(after) if blank.len() < rest.len() => {
+            Some(Closed { rest: after, has_trim_marker: true })
+        }
+        _ => Some(Closed { rest: blank.strip_prefix("}}")?, has_trim_marker: false }),
     }
 }
 

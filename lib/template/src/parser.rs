@@ -76,6 +76,13 @@ fn keyword(word: &str) -> Option<Keyword> {
     }
 }
 
+/// The variables that a pipeline sets.
+struct Declaration<'t> {
+    variables: Vec<&'t str>,
+    /// Whether the operator is `=` and not `:=`.
+    is_assignment: bool,
+}
+
 impl<'t, D: Dialect> Parser<'t, '_, D> {
     fn take(&mut self, token: Token<'t>) -> bool {
         self.tokens.next_if_eq(&token).is_some()
@@ -205,7 +212,7 @@ impl<'t, D: Dialect> Parser<'t, '_, D> {
 
     /// A pipeline that may set variables: one, or in a `range` two.
     fn pipeline(&mut self, is_range: bool) -> Result<Pipeline<'t>, ErrorKind> {
-        let (variables, is_assignment) = self.declaration(is_range);
+        let Declaration { variables, is_assignment } = self.declaration(is_range);
         if is_assignment {
             variables.iter().try_for_each(|name| self.check_variable(name))?;
         }
@@ -219,8 +226,8 @@ impl<'t, D: Dialect> Parser<'t, '_, D> {
         Ok(Pipeline { at: self.at, variables, is_assignment, commands })
     }
 
-    /// Reads the variables before `:=` or `=`, if there are any, and whether it is `=`.
-    fn declaration(&mut self, is_range: bool) -> (Vec<&'t str>, bool) {
+    /// Reads the variables before `:=` or `=`, if there are any.
+    fn declaration(&mut self, is_range: bool) -> Declaration<'t> {
         use Token::{Punct, Space, Variable};
         let ahead: Vec<_> = self.tokens.clone().filter(|token| *token != Space).take(4).collect();
         let (variables, operator) = match ahead[..] {
@@ -230,10 +237,10 @@ impl<'t, D: Dialect> Parser<'t, '_, D> {
             {
                 (vec![key, value], operator)
             }
-            _ => return (Vec::new(), false),
+            _ => return Declaration { variables: Vec::new(), is_assignment: false },
         };
         self.tokens.find(|token| *token == Punct(operator));
-        (variables, operator == "=")
+        Declaration { variables, is_assignment: operator == "=" }
     }
 
     fn commands(&mut self, depth: usize) -> Result<Vec<Vec<Operand<'t>>>, ErrorKind> {

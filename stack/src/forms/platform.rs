@@ -1,13 +1,15 @@
 //! The `platform` of a service: `OS`, `ARCHITECTURE`, or `OS/ARCHITECTURE[/VARIANT]`.
 
+use skep_shapes::Platform;
+
 /// The operating systems that images are built for. Any other single word is an architecture.
 const SYSTEMS: [&str; 10] = [
     "linux", "windows", "darwin", "freebsd", "netbsd", "openbsd", "solaris", "illumos", "aix",
     "zos",
 ];
 
-/// Returns the operating system and the architecture; an empty one matches any node. The scheduler ignores variants.
-pub fn parse(text: &str) -> (String, String) {
+/// Parses a platform. An empty field matches any node. The scheduler ignores variants.
+pub fn parse(text: &str) -> Platform<'static> {
     let text = text.to_ascii_lowercase();
     let mut parts = text.split('/');
     let (os, architecture) = match (parts.next().unwrap_or_default(), parts.next()) {
@@ -21,5 +23,5 @@ pub fn parse(text: &str) -> (String, String) {
         "armhf" | "armel" => "arm",
         other => other,
     };
-    (os.to_owned(), architecture.to_owned())
+    Platform { os: os.to_owned().into(), architecture: architecture.to_owned().into() }
 }

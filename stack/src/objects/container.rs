@@ -15,7 +15,7 @@ use crate::{
 const ALL: &str = "ALL";
 
 pub fn spec(stack: &Stack, key: &str, service: &Entry) -> Result<ContainerSpec<'static>, Error> {
-    let (capability_add, capability_drop) = capabilities(service)?;
+    let Capabilities { add: capability_add, drop: capability_drop } = capabilities(service)?;
     let (credential_spec, credential_config) = references::credential_spec(stack, service)?;
     let resolved = stack.resolved.get(key);
     let mut labels = resolved.map(|resolved| resolved.labels.clone()).unwrap_or_default();
@@ -59,15 +59,23 @@ fn image_of(service: &Entry) -> Result<String, Error> {
     }
 }
 
+struct Capabilities {
+    add: Vec<String>,
+    drop: Vec<String>,
+}
+
 /// The capabilities to add and to drop. One that is in both lists is added.
-fn capabilities(service: &Entry) -> Result<(Vec<String>, Vec<String>), Error> {
+fn capabilities(service: &Entry) -> Result<Capabilities, Error> {
     let named = |key: &str| {
         let named = service.read_or_default(key, Entry::texts)?;
         let named: BTreeSet<String> = named.iter().map(|name| capability(name)).collect();
         Ok::<_, Error>(if named.contains(ALL) { [ALL.to_owned()].into() } else { named })
     };
     let (added, dropped) = (named("cap_add")?, named("cap_drop")?);
-    Ok((added.iter().cloned().collect(), dropped.difference(&added).cloned().collect()))
+    Ok(Capabilities {
+        add: added.iter().cloned().collect(),
+        drop: dropped.difference(&added).cloned().collect(),
+    })
 }
 
 /// Normalizes `net_admin` to `CAP_NET_ADMIN`.

@@ -24,6 +24,14 @@ use stack::Stack;
 
 use crate::{Error, Project, forms::Entry};
 
+/// The networks, secrets or configs that a project declares.
+struct Declared<T> {
+    /// The objects to create.
+    specs: Vec<T>,
+    /// The names of the objects that must exist already.
+    external: Vec<String>,
+}
+
 /// The objects of a stack.
 ///
 /// Services refer to networks, secrets and configs by name, and the IDs are empty. A credential spec also refers to its
@@ -69,8 +77,11 @@ pub fn make(project: &Project, name: &str) -> Result<Objects, Error> {
             after: dependencies::of(&stack, service)?,
         });
     }
-    (objects.networks, objects.external_networks) = networks::make(&stack, &services)?;
-    (objects.secrets, objects.external_secrets) = payloads::secrets(&stack)?;
-    (objects.configs, objects.external_configs) = payloads::configs(&stack)?;
+    Declared { specs: objects.networks, external: objects.external_networks } =
+        networks::make(&stack, &services)?;
+    Declared { specs: objects.secrets, external: objects.external_secrets } =
+        payloads::secrets(&stack)?;
+    Declared { specs: objects.configs, external: objects.external_configs } =
+        payloads::configs(&stack)?;
     Ok(objects)
 }

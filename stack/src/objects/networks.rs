@@ -6,7 +6,10 @@ use indexmap::IndexMap;
 use skep_proto::swarmkit::NetworkSpec;
 use skep_shapes::{IPAM, NetworkAttachmentConfig, NetworkCreate, SubnetConfig};
 
-use super::stack::{Name, Stack};
+use super::{
+    Declared,
+    stack::{Name, Stack},
+};
 use crate::{Error, forms::Entry, tree::Value};
 
 /// The network of services that specify none.
@@ -67,11 +70,8 @@ pub fn attachments(
     Ok(attachments)
 }
 
-/// The networks that services use: the specs to create, and the names of external ones.
-pub fn make(
-    stack: &Stack,
-    services: &[(&str, Entry)],
-) -> Result<(Vec<NetworkSpec>, Vec<String>), Error> {
+/// The networks that services use.
+pub fn make(stack: &Stack, services: &[(&str, Entry)]) -> Result<Declared<NetworkSpec>, Error> {
     let mut keys = IndexMap::new();
     for (_, service) in services {
         for (key, own) in of_service(service)? {
@@ -88,7 +88,7 @@ pub fn make(
             made.push(spec(stack, name, network.as_ref())?);
         }
     }
-    Ok((made, external))
+    Ok(Declared { specs: made, external })
 }
 
 fn spec(stack: &Stack, name: String, network: Option<&Entry>) -> Result<NetworkSpec, Error> {

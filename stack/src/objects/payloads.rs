@@ -6,14 +6,14 @@ use prost::bytes::Bytes;
 use skep_proto::swarmkit;
 use skep_shapes::{self as shapes, Driver};
 
-use super::stack::{Name, Stack};
+use super::{
+    Declared,
+    stack::{Name, Stack},
+};
 use crate::{Error, budget::Budget, forms::Entry};
 
 /// Maximum size of a file, which is more than a swarm accepts.
 const BYTES_MAX: u64 = 4 << 20;
-
-/// The specs to create, and the names of external objects.
-type Declared<T> = (Vec<T>, Vec<String>);
 
 pub fn secrets(stack: &Stack) -> Result<Declared<swarmkit::SecretSpec>, Error> {
     let mut budget = Budget::default();
@@ -67,7 +67,7 @@ fn each<T>(
             }
         }
     }
-    Ok((made, external))
+    Ok(Declared { specs: made, external })
 }
 
 fn templating(object: &Entry) -> Result<Option<Driver<'static>>, Error> {

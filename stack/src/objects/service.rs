@@ -2,8 +2,8 @@
 
 use skep_proto::swarmkit;
 use skep_shapes::{
-    Driver, EndpointSpec, Placement, PlacementPreference, Platform, PortConfig, ServiceSpec,
-    SpreadOver, TaskSpec,
+    Driver, EndpointSpec, Placement, PlacementPreference, PortConfig, ServiceSpec, SpreadOver,
+    TaskSpec,
 };
 
 use super::{container, deploy, networks, ports, resources, stack::Stack};
@@ -76,9 +76,7 @@ fn driver(logging: &Entry) -> Result<Driver<'static>, Error> {
 
 fn placement(service: &Entry) -> Result<Placement<'static>, Error> {
     let platform = service.read("platform", Entry::text)?.filter(|text| !text.is_empty());
-    let platform = platform
-        .map(platform::parse)
-        .map(|(os, architecture)| Platform { os: os.into(), architecture: architecture.into() });
+    let platform = platform.map(platform::parse);
     let platforms = platform.into_iter().collect();
     let Some(placement) = service.get("deploy").and_then(|deploy| deploy.get("placement")) else {
         return Ok(Placement { platforms, ..Placement::default() });

@@ -41,7 +41,7 @@ fn parse(
         let start = text.len() - rest.len();
         line += text[counted..start].matches('\n').count();
         counted = start;
-        let (name, value, after) =
+        let Statement { name, value, rest: after } =
             statement(rest).map_err(|cause| Error::on_line(file, line, cause))?;
         let value = match value {
             Value::Literal(text) => Some(text),
@@ -105,8 +105,15 @@ enum SyntaxError {
     UnclosedQuote(char),
 }
 
-/// Parses the statement at the start of `text`. Returns its name, its value and the remaining text.
-fn statement(text: &str) -> Result<(&str, Value, &str), SyntaxError> {
+struct Statement<'t> {
+    name: &'t str,
+    value: Value,
+    /// The text after the statement.
+    rest: &'t str,
+}
+
+/// Parses the statement at the start of `text`.
+fn statement(text: &str) -> Result<Statement<'_>, SyntaxError> {
     let text = match text.strip_prefix("export") {
         Some(rest) if rest.starts_with(|c: char| c.is_ascii_whitespace()) => {
             rest.trim_start_matches(is_blank)
@@ -118,14 +125,14 @@ fn statement(text: &str) -> Result<(&str, Value, &str), SyntaxError> {
     let name = name.trim_end();
     match rest.chars().next() {
         None if name.is_empty() => Err(SyntaxError::MissingName),
-        None => Ok((name, Value::Inherited, rest)),
+        None => Ok(Statement { name, value: Value::Inherited, rest }),
         Some('=' | ':' | '\n') if name.contains(' ') => {
             Err(SyntaxError::WhitespaceInName(name.to_owned()))
         }
-        Some('\n') => Ok((name, Value::Inherited, rest)),
+        Some('\n') => Ok(Statement { name, value: Value::Inherited, rest }),
         Some('=' | ':') => {
             let (value, rest) = value(rest[1..].trim_start_matches(is_blank))?;
-            Ok((name, value, rest))
+            Ok(Statement { name, value, rest })
         }
         Some(other) => Err(SyntaxError::UnexpectedCharacter(other)),
     }

@@ -16,18 +16,25 @@ pub const OUT_OF_SEQUENCE: &str = "update out of sequence";
 /// Attempts for a write. Each waits for a leader; more than one is seldom lost at a time.
 const ATTEMPTS_MAX: usize = 3;
 
-/// Makes a write until its outcome is known. Returns also whether it was made more than once.
-async fn repeat<A, F>(mut write: impl FnMut() -> F) -> (Result<Response<A>, Status>, bool)
+/// The result of the last attempt of a write.
+struct Outcome<A> {
+    answer: Result<Response<A>, Status>,
+    /// Whether there was an earlier attempt, which may have been carried out.
+    is_repeated: bool,
+}
+
+/// Makes a write until its outcome is known.
+async fn repeat<A, F>(mut write: impl FnMut() -> F) -> Outcome<A>
 where
     F: Future<Output = Result<Response<A>, Status>>,
 {
     for attempt in 1..ATTEMPTS_MAX {
         match write().await {
             Err(status) if is_uncertain(&status) => {}
-            answer => return (answer, attempt > 1),
+            answer => return Outcome { answer, is_repeated: attempt > 1 },
         }
     }
-    (write().await, true)
+    Outcome { answer: write().await, is_repeated: true }
 }
 
 fn is_uncertain(status: &Status) -> bool {
@@ -49,7 +56,7 @@ macro_rules! creates {
                     let (mut client, request) = (self.client.clone(), request.clone());
                     async move { client.$create(request).await }
                 };
-                let (answer, is_repeated) = repeat(write).await;
+                let Outcome { answer, is_repeated } = repeat(write).await;
                 let taken = match answer {
                     Err(status) if is_repeated && status.code() == Code::AlreadyExists => status,
                     answer => return answer,
@@ -97,10 +104,10 @@ macro_rules! removals {
                     async move { client.$remove(request).await }
                 };
                 match repeat(write).await {
-                    (Err(status), true) if status.code() == Code::NotFound => {
+                    Outcome { answer: Err(status), is_repeated: true } if status.code() == Code::NotFound => {
                         Ok(Response::new(swarmkit::$Response {}))
                     }
-                    (answer, _) => answer,
+                    Outcome { answer, .. } => answer,
                 }
             }
         )*}
@@ -125,8 +132,12 @@ impl Swarm {
             async move { client.update_service(request).await }
         };
         let stale = match repeat(write).await {
-            (Err(status), true) if status.message().contains(OUT_OF_SEQUENCE) => status,
-            (answer, _) => return answer,
+            Outcome { answer: Err(status), is_repeated: true }
+                if status.message().contains(OUT_OF_SEQUENCE) =>
+            {
+                status
+            }
+            Outcome { answer, .. } => return answer,
         };
         let wanted =
             swarmkit::GetServiceRequest { service_id: request.service_id, ..Default::default() };
@@ -153,7 +164,7 @@ mod tests {
                 None => Ok(Response::new(())),
             })
         };
-        let (answer, is_repeated) = repeat(write).await;
+        let Outcome { answer, is_repeated } = repeat(write).await;
         (answer.err().map(|status| status.message().to_owned()), is_repeated, count)
     }
 

@@ -24,7 +24,7 @@ use tower::{Service, ServiceExt as _, util::BoxCloneSyncService};
 
 pub(crate) use certain::OUT_OF_SEQUENCE;
 pub use direct::DirectCall;
-pub use pages::{FindObjects, Found, PAGE_OBJECTS_MAX, Paged, Pages};
+pub use pages::{FindObjects, FirstPage, Found, PAGE_OBJECTS_MAX, Paged, Pages};
 pub use replica::{LEADER_TIMEOUT, Replica};
 pub use swarm::Swarm;
 

@@ -115,12 +115,19 @@ pub struct Pages<T> {
     rest: Found<T>,
 }
 
+/// The start of a list.
+pub struct FirstPage<T: Paged> {
+    pub objects: Vec<T>,
+    /// The remaining pages, if there are any.
+    pub rest: Option<Pages<T>>,
+}
+
 impl Backend {
     /// The first page of a list, and the others if there are any. `None` if only the leader can be asked.
     pub async fn pages<T: Paged>(
         &self,
         request: T::Request,
-    ) -> Option<Result<(Vec<T>, Option<Pages<T>>), Status>> {
+    ) -> Option<Result<FirstPage<T>, Status>> {
         let store = self.replica().filter(|replica| replica.leader.is_ok())?.objects;
         let find = move |request: Request<T::Request>| {
             let store = store.clone();
@@ -135,7 +142,8 @@ impl Backend {
         let split = |response: Response<T::Response>| {
             let (_, first, mut extensions) = response.into_parts();
             let rest = extensions.remove::<Found<T>>().filter(|rest| rest.objects.len() > 0);
-            (T::objects(first), rest.map(|rest| Pages { services: self.services.clone(), rest }))
+            let rest = rest.map(|rest| Pages { services: self.services.clone(), rest });
+            FirstPage { objects: T::objects(first), rest }
         };
         Some(answer.map(split)).filter(is_final)
     }

@@ -39,7 +39,7 @@ impl ObjectEvent {
             WatchActionKind::WatchActionUnknown => return None,
         };
         let object = event.object.as_ref().and_then(|o| o.object.as_ref())?;
-        let (kind, mut id, name, meta) = identity(object);
+        let ObjectIdentity { kind, mut id, name, meta } = identity(object);
         // A running deployment stores its progress twice a second.
         if matches!(object, Of::Resource(_) | Of::Extension(_)) && skep_resources::is_reserved(name)
         {
@@ -118,8 +118,15 @@ struct Actor<'e> {
     attributes: &'e BTreeMap<String, String>,
 }
 
-/// Kind, id, name and meta of an object.
-fn identity(object: &Of) -> (&'static str, &str, &str, &Option<Meta>) {
+/// What identifies an object in an event.
+struct ObjectIdentity<'o> {
+    kind: &'static str,
+    id: &'o str,
+    name: &'o str,
+    meta: &'o Option<Meta>,
+}
+
+fn identity(object: &Of) -> ObjectIdentity<'_> {
     fn name(annotations: Option<&Annotations>) -> &str {
         annotations.map_or("", |a| &a.name)
     }
@@ -129,7 +136,7 @@ fn identity(object: &Of) -> (&'static str, &str, &str, &Option<Meta>) {
             ($kind, &$object.id, name(annotations), &$object.meta)
         }};
     }
-    match object {
+    let (kind, id, name, meta) = match object {
         Of::Node(node) => {
             let hostname = node.description.as_ref().map_or("", |d| &d.hostname);
             ("node", &node.id, hostname, &node.meta)
@@ -147,7 +154,8 @@ fn identity(object: &Of) -> (&'static str, &str, &str, &Option<Meta>) {
         }
         Of::Config(config) => with_spec!("config", config),
         Of::Volume(volume) => with_spec!("volume", volume),
-    }
+    };
+    ObjectIdentity { kind, id, name, meta }
 }
 
 /// The attributes of a node that changed, with their old and new values.

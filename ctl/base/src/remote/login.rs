@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
 use super::{
-    Credential, Managers, Remote,
+    Credential, Managers, Remote, SignedIn,
     commands::grants_text,
     contexts::{Context, Contexts, LOCAL},
     exchange,
@@ -93,7 +93,7 @@ impl Login {
             }
         };
         let is_new_sign_in = self.provider.is_none() && matches!(credential, Credential::Token(_));
-        let (connection, token, identity) =
+        let SignedIn { connection, token, identity } =
             Remote { managers, credential, context: None }.sign_in(limit).await?;
         if is_new_sign_in {
             let request = connection.request(RecordSignInRequest::default());

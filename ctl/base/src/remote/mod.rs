@@ -75,6 +75,13 @@ impl std::fmt::Debug for Remote {
     }
 }
 
+/// A connection on which a user has signed in.
+struct SignedIn {
+    connection: Connection,
+    token: UserToken,
+    identity: GetIdentityResponse,
+}
+
 impl Remote {
     /// `addresses` are separated by commas.
     pub fn new(addresses: &str, credential: Credential) -> Result<Remote, Failure> {
@@ -83,7 +90,7 @@ impl Remote {
 
     /// Connects to the first manager that answers. From it the connection learns of the others.
     pub async fn open(&self, timeout: Duration) -> Result<Connection, Failure> {
-        let (connection, _, identity) = self.sign_in(timeout).await?;
+        let SignedIn { connection, identity, .. } = self.sign_in(timeout).await?;
         if let Some(name) = &self.context {
             // The command does not depend on it.
             let _ = Contexts::remember_managers(name, identity.managers);
@@ -91,10 +98,7 @@ impl Remote {
         Ok(connection)
     }
 
-    async fn sign_in(
-        &self,
-        timeout: Duration,
-    ) -> Result<(Connection, UserToken, GetIdentityResponse), Failure> {
+    async fn sign_in(&self, timeout: Duration) -> Result<SignedIn, Failure> {
         let connection = self.managers.connect(Some(&self.credential.ca()), timeout).await?;
         let token = match &self.credential {
             Credential::Token(token) => token.clone(),
@@ -110,7 +114,7 @@ impl Remote {
             connection.on_behalf_of(&OnBehalfOf { token: Some(token.clone()), browser: None });
         let identity = identity(&connection).await?;
         self.managers.add(&identity.managers);
-        Ok((connection, token, identity))
+        Ok(SignedIn { connection, token, identity })
     }
 }
 

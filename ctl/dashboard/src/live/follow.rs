@@ -87,8 +87,11 @@ async fn follow(live: &Live, channel: &Channel) -> Result<(), Status> {
     stream.try_next().await?;
     let objects = list(&backend).await?;
     live.change(|tables| {
-        let ids: HashSet<(Kind, &str)> =
-            objects.iter().filter_map(identity).map(|(kind, id, _)| (kind, id)).collect();
+        let ids: HashSet<(Kind, &str)> = objects
+            .iter()
+            .filter_map(identity)
+            .map(|ObjectIdentity { kind, id, .. }| (kind, id))
+            .collect();
         STORED.iter().for_each(|kind| tables.retain(*kind, |id| ids.contains(&(*kind, id))));
         tables.paired = Default::default();
         objects.iter().for_each(|object| set(tables, object));
@@ -129,8 +132,15 @@ async fn list(backend: &Backend) -> Result<Vec<Of>, Status> {
     Ok(objects)
 }
 
-fn identity(object: &Of) -> Option<(Kind, &str, Option<&Meta>)> {
-    Some(match object {
+/// What identifies the row of an object, and its version.
+struct ObjectIdentity<'o> {
+    kind: Kind,
+    id: &'o str,
+    meta: Option<&'o Meta>,
+}
+
+fn identity(object: &Of) -> Option<ObjectIdentity<'_>> {
+    let (kind, id, meta) = match object {
         Of::Cluster(cluster) => (Kind::Cluster, &cluster.id, cluster.meta.as_ref()),
         Of::Node(node) => (Kind::Node, &node.id, node.meta.as_ref()),
         Of::Service(service) => (Kind::Service, &service.id, service.meta.as_ref()),
@@ -143,7 +153,8 @@ fn identity(object: &Of) -> Option<(Kind, &str, Option<&Meta>)> {
         }
         // Pages show none of these.
         Of::Volume(_) | Of::Resource(_) | Of::Extension(_) => return None,
-    })
+    };
+    Some(ObjectIdentity { kind, id, meta })
 }
 
 fn apply(tables: &mut Tables, event: &Event) {
@@ -156,7 +167,7 @@ fn apply(tables: &mut Tables, event: &Event) {
         set(tables, object);
     } else if let Of::Node(node) = object {
         machines::remove(tables, &node.id);
-    } else if let Some((kind, id, _)) = identity(object) {
+    } else if let Some(ObjectIdentity { kind, id, .. }) = identity(object) {
         tables.remove(kind, id);
     }
 }
@@ -171,7 +182,7 @@ fn apply_task(tables: &mut Tables, task: &TaskSummary) {
 }
 
 fn set(tables: &mut Tables, object: &Of) {
-    let Some((kind, id, meta)) = identity(object) else { return };
+    let Some(ObjectIdentity { kind, id, meta }) = identity(object) else { return };
     let version = rows::version(meta);
     let phase = Phase::default();
     match object {

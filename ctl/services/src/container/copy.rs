@@ -34,7 +34,7 @@ use tokio::{
 };
 use tonic::{Code, Status};
 
-use super::{archive, broken, described, find};
+use super::{Chosen, archive, broken, described, find};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// Pieces of an archive that wait to be unpacked.
@@ -58,6 +58,13 @@ pub struct Copy {
     source: String,
     /// The same; exactly one of the two is in a container
     target: String,
+}
+
+/// A path in a container, after a symbolic link at its end was followed.
+struct ResolvedPath {
+    path: String,
+    /// `None` if the path does not exist.
+    is_folder: Option<bool>,
 }
 
 /// The task and the path, if the text names a container. A local path with a colon begins with `/` or `.`.
@@ -88,7 +95,7 @@ impl Copy {
                 "{path} ends with '..'; write the name of that folder"
             )));
         }
-        let (container, count) = find(&session.connection, subject).await?;
+        let Chosen { container, count } = find(&session.connection, subject).await?;
         if count > 1 && is_upload {
             eprintln!(
                 "Warning: this copies only to {}, one of {count} tasks",
@@ -197,7 +204,8 @@ impl Transfer {
         let unreadable = |source| Failure::Input { what: local.to_owned(), source };
         let is_folder =
             local == "-" || std::fs::symlink_metadata(local).map_err(unreadable)?.is_dir();
-        let (path, existing) = self.resolve(path).await.map_err(failed)?;
+        let ResolvedPath { path, is_folder: existing } =
+            self.resolve(path).await.map_err(failed)?;
         let (folder, name) = match (existing, own_name(&path)) {
             (Some(true), _) => (path.as_str(), own_name(local).unwrap_or(".")),
             (None, Some(name)) if local != "-" && (is_folder || !path.ends_with('/')) => {
@@ -232,8 +240,8 @@ impl Transfer {
         tokio::try_join!(packed, stored).map(drop)
     }
 
-    /// The path after a link at its end, and whether that is a folder, if it exists.
-    async fn resolve(&self, path: &str) -> Result<(String, Option<bool>), Status> {
+    /// Follows a symbolic link at the end of `path`.
+    async fn resolve(&self, path: &str) -> Result<ResolvedPath, Status> {
         let mut found = self.stat(path).await?;
         let link = found
             .as_ref()
@@ -243,10 +251,10 @@ impl Transfer {
         if let Some(link) = &link {
             found = self.stat(link).await?;
         }
-        Ok((
-            link.unwrap_or_else(|| path.to_owned()),
-            found.map(|stat| stat["mode"].as_u64().unwrap_or(0) & MODE_FOLDER != 0),
-        ))
+        Ok(ResolvedPath {
+            path: link.unwrap_or_else(|| path.to_owned()),
+            is_folder: found.map(|stat| stat["mode"].as_u64().unwrap_or(0) & MODE_FOLDER != 0),
+        })
     }
 
     async fn stat(&self, path: &str) -> Result<Option<Value>, Status> {

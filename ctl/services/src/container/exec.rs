@@ -28,6 +28,7 @@ use tokio::{
 use tonic::Status;
 
 use super::{
+    Chosen,
     demux::{Demux, Prefixed},
     described, find, find_all,
     stdio::{Printer, send_stdin},
@@ -89,7 +90,7 @@ impl Exec {
                 None,
             )
         } else {
-            let (container, count) = find(&session.connection, given).await?;
+            let Chosen { container, count } = find(&session.connection, given).await?;
             if count > 1 && Stream::Err.is_terminal() {
                 eprintln!("Using {}, one of {count} tasks.", described(&container));
             }
@@ -291,8 +292,7 @@ impl<'c> Command<'c> {
     }
 
     async fn ask(&self, call: ContainerCall) -> Result<Value, Status> {
-        Ok(serde_json::from_slice(&containers::ask(self.backend, call).await?.1)
-            .unwrap_or_default())
+        Ok(serde_json::from_slice(&containers::ask(self.backend, call).await?).unwrap_or_default())
     }
 
     fn broken(&self) -> impl FnOnce(Status) -> Failure {

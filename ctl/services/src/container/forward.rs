@@ -12,7 +12,7 @@ use skep_input::InvalidValue;
 use skep_proto::skep::{ContainerCall, ContainerOperation as Operation};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{broken, described, find};
+use super::{Chosen, broken, described, find};
 
 /// Connections at the same time. A manager takes 256 calls on the connection of a remote user, and each needs a lookup too.
 const CONNECTIONS_MAX: usize = 200;
@@ -35,21 +35,30 @@ pub struct PortForward {
     subject: String,
     /// Local port and port in the container; one number for both, or no local one for any that is free
     #[arg(required = true, value_name = "LOCAL:REMOTE", value_parser = ports)]
-    ports: Vec<(u16, u16)>,
+    ports: Vec<PortPair>,
 }
 
-fn ports(text: &str) -> Result<(u16, u16), InvalidValue> {
+/// A local port, and the port in the container that it is forwarded to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct PortPair {
+    /// 0 selects any free port.
+    local: u16,
+    remote: u16,
+}
+
+fn ports(text: &str) -> Result<PortPair, InvalidValue> {
     let (local, remote) = text.split_once(':').unwrap_or((text, text));
     let local = if local.is_empty() { Some(0) } else { local.parse().ok() };
     local
         .zip(remote.parse().ok().filter(|port| *port != 0))
+        .map(|(local, remote)| PortPair { local, remote })
         .ok_or_else(|| InvalidValue::new("write TCP ports such as 8080:80"))
 }
 
 impl PortForward {
     /// Forwards until it is interrupted.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let (container, _) = find(&session.connection, &self.subject).await?;
+        let container = find(&session.connection, &self.subject).await?.container;
         // This needs the same permission and the same path as a connection, and the task sees nothing of it.
         let probe = ContainerCall {
             query: "path=/".into(),
@@ -58,7 +67,7 @@ impl PortForward {
         let reached = containers::ask(&session.connection.backend(), probe).await;
         reached.map_err(Failure::call(format!("forward to {}", described(&container))))?;
         let mut listeners = Vec::new();
-        for (local, remote) in self.ports {
+        for PortPair { local, remote } in self.ports {
             let addr = SocketAddr::new(self.listen, local);
             let cannot_listen = |error| {
                 Failure::Invalid(format!(
@@ -100,7 +109,7 @@ async fn forward(
     mut local: TcpStream,
     port: u16,
 ) -> Result<(), Failure> {
-    let (container, _) = find(connection, subject).await?;
+    let Chosen { container, .. } = find(connection, subject).await?;
     let failed = |status| broken(format!("forward to {}", described(&container)), status);
     let call = ContainerCall {
         port: port.into(),

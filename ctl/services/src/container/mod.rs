@@ -38,11 +38,18 @@ async fn find_all(connection: &Connection, given: &str) -> Result<Vec<TaskContai
     }
 }
 
-/// The first of those, and how many there are.
-async fn find(connection: &Connection, given: &str) -> Result<(TaskContainer, usize), Failure> {
+/// The container that a command uses, out of those that match its argument.
+struct Chosen {
+    container: TaskContainer,
+    /// The number of containers that match.
+    count: usize,
+}
+
+/// Chooses the first container that matches `given`.
+async fn find(connection: &Connection, given: &str) -> Result<Chosen, Failure> {
     let all = find_all(connection, given).await?;
     let count = all.len();
-    Ok((all.into_iter().next().unwrap_or_default(), count))
+    Ok(Chosen { container: all.into_iter().next().unwrap_or_default(), count })
 }
 
 /// Such as `web.1 on node-2`.

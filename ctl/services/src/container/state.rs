@@ -63,7 +63,7 @@ async fn troubles(connection: &Connection, task_id: Option<&String>) -> Vec<Stri
     let answer = tokio::time::timeout(TIMEOUT, containers::ask(&backend, call)).await;
     let container: Value =
         match answer.unwrap_or_else(|_| Err(Status::unavailable("its node does not answer"))) {
-            Ok((_, body)) => serde_json::from_slice(&body).unwrap_or_default(),
+            Ok(body) => serde_json::from_slice(&body).unwrap_or_default(),
             Err(status) if status.code() == Code::Unavailable => {
                 return vec![format!(
                     "OOM kills and health checks are unknown: {}",

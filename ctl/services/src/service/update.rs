@@ -64,7 +64,7 @@ pub struct Scale {
     wait: WaitOptions,
     /// Services and their number of tasks
     #[arg(required = true, value_name = "SERVICE=REPLICAS", value_parser = target, add = NameArg::SERVICE_TO_SCALE)]
-    targets: Vec<(String, u64)>,
+    targets: Vec<ScaleTarget>,
 }
 
 /// Roll a service back to its previous spec, or to a revision
@@ -172,7 +172,7 @@ impl Scale {
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let mut scaled = Vec::new();
         let mut failures = Vec::new();
-        for (name, replicas) in &self.targets {
+        for ScaleTarget { name, replicas } in &self.targets {
             let edit =
                 async |_: &Service, spec: &mut ServiceSpec| set_replicas(name, spec, *replicas);
             match change(&session.connection, name, edit).await {
@@ -237,7 +237,14 @@ fn set_replicas(name: &str, spec: &mut ServiceSpec, replicas: u64) -> Result<(),
     Ok(())
 }
 
-fn target(text: &str) -> Result<(String, u64), InvalidValue> {
+/// An argument of `service scale`: `SERVICE=REPLICAS`.
+#[derive(Clone, Debug)]
+struct ScaleTarget {
+    name: String,
+    replicas: u64,
+}
+
+fn target(text: &str) -> Result<ScaleTarget, InvalidValue> {
     let (name, replicas) =
         text.split_once('=').ok_or_else(|| InvalidValue::new("write SERVICE=REPLICAS"))?;
     let replicas = replicas
@@ -246,6 +253,6 @@ fn target(text: &str) -> Result<(String, u64), InvalidValue> {
     if name.is_empty() {
         Err(InvalidValue::new("write SERVICE=REPLICAS"))
     } else {
-        Ok((name.into(), replicas))
+        Ok(ScaleTarget { name: name.into(), replicas })
     }
 }

@@ -13,7 +13,7 @@ use skep_proto::swarmkit::{IpamConfig, ipam_config::AddressFamily};
 pub struct AddressOptions {
     /// Reserve an address of a subnet, under a name
     #[arg(long, value_name = "NAME=ADDR", value_parser = auxiliary)]
-    aux_address: Vec<(String, IpAddr)>,
+    aux_address: Vec<AuxiliaryAddress>,
     /// Gateway of a subnet
     #[arg(long, value_name = "ADDR", value_delimiter = ',')]
     gateway: Vec<IpAddr>,
@@ -48,7 +48,7 @@ impl AddressOptions {
             let own = self.place(|subnet| subnet.contains(gateway), "--gateway", gateway)?;
             put(&mut configs[own].gateway, gateway, "--gateway", &self.subnet[own])?;
         }
-        for (name, address) in &self.aux_address {
+        for AuxiliaryAddress { name, address } in &self.aux_address {
             let own = self.place(|subnet| subnet.contains(address), "--aux-address", address)?;
             let reserved = &mut configs[own].reserved;
             if let Some(other) = reserved.insert(name.clone(), address.to_string()) {
@@ -98,15 +98,21 @@ fn put(
     Ok(())
 }
 
-/// A name and its address.
-fn auxiliary(text: &str) -> Result<(String, IpAddr), InvalidValue> {
+/// A value of `--aux-address`: `NAME=ADDR`.
+#[derive(Clone, Debug)]
+struct AuxiliaryAddress {
+    name: String,
+    address: IpAddr,
+}
+
+fn auxiliary(text: &str) -> Result<AuxiliaryAddress, InvalidValue> {
     let (name, address) = text
         .split_once('=')
         .ok_or_else(|| InvalidValue::new("write NAME=ADDR, such as router=10.1.0.9"))?;
     let address = address
         .parse()
         .map_err(|_| InvalidValue::new(format!("invalid IP address '{address}'")))?;
-    Ok((name.to_owned(), address))
+    Ok(AuxiliaryAddress { name: name.to_owned(), address })
 }
 
 #[cfg(test)]

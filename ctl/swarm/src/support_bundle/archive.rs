@@ -14,8 +14,15 @@ use tar::{Builder, Header};
 /// The folder in the archive.
 const FOLDER: &str = "skep-support";
 
-/// Writes texts as files of the archive, each with its name. An existing file stays as it is. After an error nothing is left.
-pub fn write(path: &Path, files: &[(String, String)]) -> io::Result<()> {
+/// A file in the archive.
+#[derive(Debug)]
+pub struct TextFile {
+    pub name: String,
+    pub text: String,
+}
+
+/// Writes the archive. Fails if `path` exists, and leaves no file behind after an error.
+pub fn write(path: &Path, files: &[TextFile]) -> io::Result<()> {
     let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
     let written = append(&file, files).and_then(|()| file.sync_all());
     if written.is_err() {
@@ -25,10 +32,10 @@ pub fn write(path: &Path, files: &[(String, String)]) -> io::Result<()> {
     written
 }
 
-fn append(file: &File, files: &[(String, String)]) -> io::Result<()> {
+fn append(file: &File, files: &[TextFile]) -> io::Result<()> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let mut archive = Builder::new(GzEncoder::new(file, Compression::default()));
-    for (name, text) in files {
+    for TextFile { name, text } in files {
         let mut header = Header::new_gnu();
         header.set_size(text.len() as u64);
         header.set_mode(0o600);

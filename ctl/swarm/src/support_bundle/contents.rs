@@ -4,13 +4,15 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 
+use super::archive::TextFile;
+
 /// The size of one file. More objects are counted, and left out.
 const FILE_BYTES_MAX: usize = 16 << 20;
 
 /// What goes into the archive.
 #[derive(Debug, Default)]
 pub struct Contents {
-    files: Vec<(String, String)>,
+    files: Vec<TextFile>,
     /// A line for each file.
     index: String,
 }
@@ -23,7 +25,7 @@ impl Contents {
             start += 1;
         }
         self.describe(name, about);
-        self.files.push((name.to_owned(), text[start..].to_owned()));
+        self.files.push(TextFile { name: name.to_owned(), text: text[start..].to_owned() });
     }
 
     /// Adds JSON with indentation.
@@ -60,8 +62,11 @@ impl Contents {
     }
 
     /// All files, the index first.
-    pub fn finish(self, introduction: &str) -> Vec<(String, String)> {
-        let index = ("README.txt".to_owned(), format!("{introduction}\n{}", self.index));
+    pub fn finish(self, introduction: &str) -> Vec<TextFile> {
+        let index = TextFile {
+            name: "README.txt".to_owned(),
+            text: format!("{introduction}\n{}", self.index),
+        };
         std::iter::once(index).chain(self.files).collect()
     }
 }
@@ -77,8 +82,8 @@ mod tests {
         contents.add_text("b.txt", "a log", &"é".repeat(FILE_BYTES_MAX));
         contents.missing("c.json", "no quorum");
         let files = contents.finish("Read this.\n");
-        assert!(files.iter().all(|(_, text)| text.len() <= FILE_BYTES_MAX));
-        let index = &files[0].1;
+        assert!(files.iter().all(|file| file.text.len() <= FILE_BYTES_MAX));
+        let index = &files[0].text;
         assert!(index.contains("things; 2 more did not fit"), "{index}");
         assert!(index.starts_with("Read this.\n\na.json") && index.contains("missing: no quorum"));
     }

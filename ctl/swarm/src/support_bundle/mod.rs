@@ -24,7 +24,7 @@ use skep_ctl_operations::machine::Machine;
 use skep_diagnosis::machine;
 use skep_proto::skep::DiagnoseRequest;
 
-use self::{contents::Contents, redact::Redactor, scrub::Scrubber};
+use self::{archive::TextFile, contents::Contents, redact::Redactor, scrub::Scrubber};
 use crate::{
     doctor::{Diagnosis, severity_word},
     status,
@@ -83,7 +83,8 @@ impl SupportBundle {
     fn write(&self, contents: Contents, redactor: &Redactor) -> io::Result<()> {
         let scrubber = Scrubber::new(redactor).map_err(io::Error::other)?;
         let files = contents.finish(&introduction(self.with_environment));
-        let files = files.into_iter().map(|(name, text)| (name, scrubber.scrub(&text)));
+        let files =
+            files.into_iter().map(|file| TextFile { text: scrubber.scrub(&file.text), ..file });
         archive::write(&self.file, &files.collect::<Vec<_>>())
     }
 }

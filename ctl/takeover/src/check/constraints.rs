@@ -60,26 +60,42 @@ pub fn workers_only(inventory: &Inventory) -> Vec<Finding> {
     vec![with_commands(finding, inventory, &services, "!=")]
 }
 
-/// For each service that must not run on managers: its id, its name, and the command that lifts that. Its containers go on.
-pub fn lift_workers_only(inventory: &Inventory) -> Vec<(String, String, String)> {
-    let lift = |(service, of_role): Constrained<'_>| {
+/// The command that removes a service's constraint to workers. It replaces no container.
+pub struct ConstraintRemoval {
+    pub service_id: String,
+    pub service_name: String,
+    pub command: String,
+}
+
+/// Returns a command for each service that must not run on managers.
+pub fn lift_workers_only(inventory: &Inventory) -> Vec<ConstraintRemoval> {
+    let lift = |Constrained { service, constraints }| {
         let mut words = vec![inventory.program, "service", "update"];
-        words.extend(of_role.iter().flat_map(|text| ["--constraint-rm", text]));
+        words.extend(constraints.iter().flat_map(|text| ["--constraint-rm", text]));
         words.push(service.name());
-        (service.id.clone(), service.name().to_owned(), command(words))
+        ConstraintRemoval {
+            service_id: service.id.clone(),
+            service_name: service.name().to_owned(),
+            command: command(words),
+        }
     };
     constrained(inventory, NodeRole::Worker).into_iter().map(lift).collect()
 }
 
-type Constrained<'p> = (&'p Service, Vec<&'p str>);
+/// A service, and its constraints that require a role.
+pub struct Constrained<'p> {
+    pub service: &'p Service,
+    constraints: Vec<&'p str>,
+}
 
 /// The services with constraints that leave only nodes of `role`, and these constraints.
 pub fn constrained(inventory: &Inventory, role: NodeRole) -> Vec<Constrained<'_>> {
     let services = inventory.services.iter().filter_map(|service| {
         let placement = service.spec.as_ref()?.task.as_ref()?.placement.as_ref()?;
-        let of_role = placement.constraints.iter().filter(|text| required_role(text) == Some(role));
-        let of_role: Vec<&str> = of_role.map(String::as_str).collect();
-        (!of_role.is_empty()).then_some((service, of_role))
+        let constraints =
+            placement.constraints.iter().filter(|text| required_role(text) == Some(role));
+        let constraints: Vec<&str> = constraints.map(String::as_str).collect();
+        (!constraints.is_empty()).then_some(Constrained { service, constraints })
     });
     services.collect()
 }
@@ -97,13 +113,13 @@ fn with_commands(
         command([inventory.program, "node", "update", "--label-add", &label, &node.id])
     });
     let constraint = format!("node.labels.{LABEL}{operator}true");
-    let updates = services.iter().map(|(service, of_role)| {
+    let updates = services.iter().map(|Constrained { service, constraints }| {
         let mut words = vec![inventory.program, "service", "update"];
-        words.extend(of_role.iter().flat_map(|text| ["--constraint-rm", text]));
+        words.extend(constraints.iter().flat_map(|text| ["--constraint-rm", text]));
         words.extend(["--constraint-add", &constraint, service.name()]);
         command(words)
     });
-    finding.commands(labels.chain(updates)).objects(services.iter().map(|(service, _)| &service.id))
+    finding.commands(labels.chain(updates)).objects(services.iter().map(|found| &found.service.id))
 }
 
 fn has_label(node: &Node) -> bool {
@@ -112,7 +128,7 @@ fn has_label(node: &Node) -> bool {
 }
 
 fn names(services: &[Constrained<'_>]) -> String {
-    let names: Vec<&str> = services.iter().map(|(service, _)| service.name()).collect();
+    let names: Vec<&str> = services.iter().map(|found| found.service.name()).collect();
     shortened(&names)
 }
 

@@ -116,7 +116,7 @@ fn service_obstacle(inventory: &Inventory, allow_socket_loss: bool) -> Option<St
             .iter()
             .filter(|task| task.node_id == node.id && task.desired_state() <= TaskState::Running);
         let here: BTreeSet<&str> = tasks.map(|task| task.service_id.as_str()).collect();
-        let stopped = for_managers.iter().map(|(service, _)| *service);
+        let stopped = for_managers.iter().map(|found| found.service);
         let stopped = stopped.filter(|service| here.contains(service.id()) || !has_paired_manager);
         let stopped: Vec<&str> = stopped.map(|service| service.name()).collect();
         let cut_off = inventory.services.iter().filter(|s| here.contains(s.id()) && uses_socket(s));

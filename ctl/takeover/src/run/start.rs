@@ -128,7 +128,7 @@ impl Runner {
                 let lifted = lift_workers_only(&inventory);
                 let conflict = goal.back_to.iter().find_map(|id| port_conflict(&inventory, id));
                 let node_ids = goal.back_to.iter().cloned().collect();
-                let service_ids = lifted.iter().map(|(service, ..)| service.clone()).collect();
+                let service_ids = lifted.iter().map(|removal| removal.service_id.clone()).collect();
                 let filters = Filters { node_ids, service_ids, ..Filters::default() };
                 let request = connection.request(ListTasksRequest { filters: Some(filters) });
                 let tasks = connection.control().list_tasks(request).await;
@@ -150,16 +150,17 @@ impl Runner {
             let mut of_service = tasks.iter().filter(|task| task.service_id == service);
             of_service.any(|task| task.desired_state() <= TaskState::Running)
         };
-        let moved: Vec<_> = lifted.iter().filter(|(service, ..)| runs_there(service)).collect();
+        let moved: Vec<_> =
+            lifted.iter().filter(|removal| runs_there(&removal.service_id)).collect();
         if moved.is_empty() {
             return Ok(());
         }
-        for (_, name, command) in &moved {
+        for removal in &moved {
             self.session.output.line(format!(
                 "blocks     {} is constrained to workers, and would leave nodes that become managers; remove the constraint:",
-                one_line(name)
+                one_line(&removal.service_name)
             ))?;
-            self.session.output.line(format!("             {command}"))?;
+            self.session.output.line(format!("             {}", removal.command))?;
         }
         Err(Failure::Blocked { count: moved.len() })
     }

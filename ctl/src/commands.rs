@@ -190,7 +190,7 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
             }
             let is_exec = matches!(command, Command::Exec(_));
             let outcome = async { run_connected(command, target.open(timeout).await?).await }.await;
-            outcome.map_err(|failure| if is_exec { failure.of_exec() } else { failure })
+            outcome.map_err(|failure| if is_exec { failure.into_exec_failure() } else { failure })
         }
     }
 }
@@ -262,15 +262,15 @@ async fn execute(command: Command, session: Session) -> Result<(), Failure> {
 
 /// A refusal often has its reason in the daemon's state, which the refusing service may not know.
 async fn explained(failure: Failure, connection: &Connection) -> Failure {
-    let request = connection.request_within(GetStatusRequest {}, STATE_LIMIT);
+    let request = connection.request_within(GetStatusRequest {}, STATUS_TIMEOUT);
     match connection.daemon().get_status(request).await {
         Ok(daemon) => failure.with_state(daemon.get_ref()),
         Err(_) => failure,
     }
 }
 
-/// The daemon answers this from memory, so a second is long.
-const STATE_LIMIT: Duration = Duration::from_secs(1);
+/// The daemon answers this from memory, so 1 s is enough.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 #[path = "commands_tests.rs"]

@@ -13,12 +13,12 @@ use tower::Service;
 /// The address of the browser for which the dashboard calls. Only root on the control socket can claim one.
 pub const BROWSER_ADDR: HeaderName = HeaderName::from_static("skep-browser-addr");
 
-/// For whom calls are made.
+/// The user on whose behalf calls are made.
 #[derive(Clone, Debug, Default)]
 pub struct OnBehalfOf {
     /// Without one, calls have the rights of the connection.
     pub token: Option<UserToken>,
-    /// For the audit log.
+    /// The browser's address, for the audit log.
     pub browser: Option<IpAddr>,
 }
 
@@ -31,7 +31,7 @@ pub struct Channel {
 }
 
 impl Channel {
-    /// The same connection for somebody else.
+    /// Returns a channel on the same connection whose calls are made on behalf of `user`.
     #[must_use]
     pub fn on_behalf_of(&self, user: &OnBehalfOf) -> Channel {
         // A value that is not valid must not leave the call with the rights of the connection.

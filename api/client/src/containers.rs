@@ -65,7 +65,7 @@ impl FrameSender {
         self.0.send(kind.into()).await.is_ok()
     }
 
-    /// The same for a thread outside of the runtime.
+    /// Sends a frame from a thread outside of the runtime.
     pub fn blocking_send(&self, kind: Kind) -> bool {
         self.0.blocking_send(kind.into()).is_ok()
     }

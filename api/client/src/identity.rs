@@ -57,7 +57,7 @@ impl Identity {
         }
     }
 
-    /// The name for people. No user can have one of the others.
+    /// The display name. Users cannot have the names of the other kinds of identity.
     pub fn name(&self) -> &str {
         match self {
             Identity::Root => "root",
@@ -72,7 +72,7 @@ impl Identity {
         if *self == Identity::Root { "" } else { self.name() }
     }
 
-    /// What a manager sends to the leader.
+    /// Encodes the identity, so that a manager can forward it to the leader.
     pub fn to_bytes(&self) -> Vec<u8> {
         match self {
             Identity::User { name, digest } => [digest, name.as_bytes()].concat(),

@@ -126,7 +126,7 @@ fn addresses(facts: &BackupFacts) -> String {
     facts.managers.iter().map(|manager| manager.addr.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-/// What is left to do.
+/// The instructions that are printed after a restore.
 fn next_steps(facts: &BackupFacts, own: &str) -> Vec<String> {
     let mut lines = vec![format!("This node, {own}, is the only manager.")];
     if facts.locked {

@@ -22,7 +22,6 @@ pub struct Saved {
 }
 
 impl Saved {
-    /// From a decoded backup.
     pub fn new(mut objects: StoreSnapshot) -> Saved {
         // Most of the memory, and not restored.
         objects.tasks = Vec::new();

@@ -22,13 +22,13 @@ use crate::{
     selector::{Kind, Selector},
 };
 
-/// What is to be restored, and how.
+/// Options of a restore of single objects.
 pub struct Options {
     /// The objects.
     pub wanted: Vec<Selector>,
-    /// Also what the services use and the swarm lacks.
+    /// Whether to also restore missing objects that the services refer to.
     pub with_missing: bool,
-    /// Only say what would change.
+    /// Whether to only print what would change.
     pub dry_run: bool,
 }
 

@@ -35,7 +35,7 @@ const OPEN_MAX: Duration = Duration::from_secs(5);
 /// A daemon from which nothing came for so long is asked whether it still answers, while a call is under way: what streams has no
 /// deadline.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// How long the answer may take.
+/// Timeout for the answer to a keepalive ping.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn dial(socket: &Path, limit: Duration) -> io::Result<UnixStream> {
@@ -49,7 +49,7 @@ async fn dial(socket: &Path, limit: Duration) -> io::Result<UnixStream> {
 
 /// The settings of every connection.
 pub fn endpoint() -> Endpoint {
-    // The name stands in `:authority` only; no peer looks at it.
+    // The name is only used in `:authority`, which no peer checks.
     Endpoint::from_static("http://skep")
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
@@ -68,7 +68,7 @@ impl Connection {
         Connection { channel: channel.into(), timeout }
     }
 
-    /// The same connection for a user.
+    /// Returns a copy of this connection whose calls are made on behalf of `user`.
     #[must_use]
     pub fn on_behalf_of(&self, user: &OnBehalfOf) -> Connection {
         Connection { channel: self.channel.on_behalf_of(user), timeout: self.timeout }
@@ -156,7 +156,7 @@ impl Connection {
         DaemonClient::new(self.channel.clone())
     }
 
-    /// What is wrong with the daemon and its swarm.
+    /// A client for the diagnosis of the daemon and its swarm.
     pub fn diagnosis(&self) -> DiagnosisClient<Channel> {
         DiagnosisClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
@@ -171,12 +171,12 @@ impl Connection {
         AuthenticationClient::new(self.channel.clone())
     }
 
-    /// The same connection, for calls to containers.
+    /// Returns this connection as a backend for calls to containers.
     pub fn backend(&self) -> Backend {
         Backend::new(self.channel.clone())
     }
 
-    /// What tasks use.
+    /// A client for the resource usage of tasks.
     pub fn stats(&self) -> StatsClient<Channel> {
         StatsClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }

@@ -23,13 +23,13 @@ pub(crate) const EXIT_CHANGES: u8 = 10;
 
 /// Exit code of `skep exec` when it cannot tell that of the command; `docker run` uses the same.
 const EXIT_EXEC_FAILED: u8 = 125;
-/// Exit code of `skep exec` when nobody reads its output, as after SIGPIPE.
+/// Exit code of `skep exec` when its output is closed, as after SIGPIPE.
 const EXIT_BROKEN_PIPE: u8 = 141;
 
 /// The error of a command.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
-    /// Nobody answers at the socket.
+    /// No daemon accepts connections at the socket.
     #[error("cannot reach a daemon at {}: {}", socket.display(), because(source))]
     Unreachable { socket: PathBuf, source: io::Error },
     /// No manager of a remote swarm answers.
@@ -71,7 +71,7 @@ pub enum Failure {
     /// The request was taken, but its effect was not seen in time.
     #[error("{what} within {}; {hint}", humantime::format_duration(*limit))]
     NotConverged { what: String, limit: Duration, hint: String },
-    /// Somebody wanted it to stop before the end.
+    /// The operator stopped the operation before its end.
     #[error("{0}")]
     Paused(String),
     /// A service will not be as asked, or was not waited for until it is.
@@ -108,7 +108,7 @@ pub enum Failure {
     /// A diagnosis found problems.
     #[error("{count} {} found", if *count == 1 { "problem" } else { "problems" })]
     Problems { count: usize },
-    /// The daemon ended a stream that should go on.
+    /// The daemon ended a stream unexpectedly.
     #[error(transparent)]
     StreamEnded(skep_client::events::EventError),
     /// The standard output does not take what is written.
@@ -126,7 +126,6 @@ impl From<skep_deployer::Refused> for Failure {
 }
 
 impl Failure {
-    /// Nobody answers at `socket`.
     pub fn unreachable(socket: &Path, source: io::Error) -> Failure {
         Failure::Unreachable { socket: socket.to_owned(), source }
     }
@@ -149,8 +148,9 @@ impl Failure {
         }
     }
 
-    /// The same failure, with an exit code that scripts can tell from that of a command in a container.
-    pub fn of_exec(self) -> Failure {
+    /// Converts a failure of `skep exec`, so that scripts can tell its exit code from that of the
+    /// command in the container.
+    pub fn into_exec_failure(self) -> Failure {
         match self {
             Failure::Exited(_) | Failure::Usage(_) => self,
             // The command was cut off, so its result is unknown.
@@ -179,7 +179,7 @@ impl Failure {
         }
     }
 
-    /// Whether the reader of the output went away, as `head` does: no failure worth a word.
+    /// Whether the reader closed the output, as `head` does. This is not reported as an error.
     pub fn is_broken_pipe(&self) -> bool {
         matches!(self, Failure::Output(error) if error.kind() == io::ErrorKind::BrokenPipe)
     }
@@ -208,7 +208,7 @@ impl Failure {
     /// Adds what to do, given what the daemon is at the moment.
     pub fn with_state(mut self, daemon: &GetStatusResponse) -> Failure {
         if let Failure::Call { status, hint, .. } = &mut self {
-            // A manager in trouble still answers, and its own words are the better ones then.
+            // An unhealthy manager may still answer. Its error is then more precise than the hint.
             let answered = daemon.state() == DaemonState::Active
                 && !is_worker(daemon)
                 && !matches!(
@@ -221,7 +221,8 @@ impl Failure {
     }
 }
 
-/// Why a command cannot work now, and what to do, if the daemon is the reason: it is no active manager, or one in trouble.
+/// Why a command cannot work now, and what to do, if the daemon is not an active manager or reports
+/// an error.
 pub fn state_hint(daemon: &GetStatusResponse) -> Option<String> {
     let advice = advice(daemon)?;
     Some(match daemon.state() {
@@ -289,7 +290,7 @@ pub fn is_out_of_sequence(status: &Status) -> bool {
     status.message().contains("update out of sequence")
 }
 
-/// Text of others on one line, without what could drive the terminal.
+/// Puts untrusted text on one line, and removes control characters.
 pub fn one_line(text: &str) -> String {
     let visible = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect::<String>();
     visible.split_whitespace().collect::<Vec<_>>().join(" ")

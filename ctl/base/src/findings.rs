@@ -8,9 +8,9 @@ use crate::{
     output::{Column, Format, ListOptions, Output, column},
 };
 
-/// Commands of one finding that are printed for people; programs get all.
+/// Maximum number of commands of one finding in text output. JSON output has all of them.
 const COMMANDS_SHOWN_MAX: usize = 50;
-/// What stands below the severity.
+/// The indentation of the lines after a finding's first.
 const INDENT: &str = "           ";
 
 const COLUMNS: &[Column] = &[
@@ -33,7 +33,7 @@ pub fn print(found: &[Finding], words: Words, format: Format) -> Result<(), Fail
     found.iter().flat_map(|finding| lines(finding, words)).try_for_each(|line| output.line(line))
 }
 
-/// As people read it: what, what to do, the commands, the objects.
+/// Formats a finding as text: the problem, the advice, the commands and the objects.
 pub fn lines(finding: &Finding, words: Words) -> Vec<String> {
     let severity = words(finding.severity);
     let mut lines = vec![format!("{severity:<9}  {}: {}", finding.id, finding.what)];
@@ -52,7 +52,7 @@ pub fn lines(finding: &Finding, words: Words) -> Vec<String> {
     lines.into_iter().map(|line| visible(&line)).collect()
 }
 
-/// As programs read it.
+/// Formats a finding as JSON.
 pub fn row(finding: &Finding, words: Words) -> Value {
     json!({
         "ID": finding.id,

@@ -94,7 +94,7 @@ pub fn answered(question: &str) -> Result<Option<bool>, Failure> {
     let line = skep_input::read_line(io::stdin().lock());
     let line = line.map_err(|source| no_text("the answer", source))?;
     if !io::stdin().is_terminal() {
-        // Nobody typed the end of the line.
+        // The terminal did not echo a newline.
         eprintln!();
     }
     let yes = matches!(line.trim().to_ascii_lowercase().as_str(), "y" | "yes");

@@ -1,5 +1,5 @@
-//! Any protobuf message as JSON, with every field that is set: for comparisons, which must miss nothing, and for people who
-//! look for a cause.
+//! Converts any protobuf message to JSON with every field that is set, for complete comparisons and
+//! for debugging.
 
 use std::sync::LazyLock;
 

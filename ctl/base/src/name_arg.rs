@@ -1,4 +1,4 @@
-//! Which arguments take the name of an object, and where the name stands in their text.
+//! Marks the arguments that take the name of an object, and finds the name in their text.
 
 use clap::builder::ArgExt;
 
@@ -39,7 +39,7 @@ pub struct NameArg {
     kind: Option<Kind>,
     /// Keys that a name can follow in a text such as `source=key,target=k`.
     keys: &'static [&'static str],
-    /// What follows the name.
+    /// The text that completion appends to the name.
     end: &'static str,
 }
 
@@ -70,8 +70,8 @@ impl NameArg {
         self.kind.or(group)
     }
 
-    /// Splits a value that is being typed into what stands before the name and the beginning of the name. Nothing if something
-    /// else is being typed.
+    /// Splits a partly typed value into the text before the name and the start of the name. Returns
+    /// `None` if the value does not end in a name.
     pub fn split<'t>(&self, typed: &'t str) -> Option<(&'t str, &'t str)> {
         let field = typed.rfind(',').map_or(0, |comma| comma + 1);
         let key = self.keys.iter().find(|key| typed[field..].starts_with(**key));
@@ -81,7 +81,7 @@ impl NameArg {
         }
     }
 
-    /// What follows the name.
+    /// The text that completion appends to the name.
     pub fn end(&self) -> &'static str {
         self.end
     }

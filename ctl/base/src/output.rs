@@ -20,10 +20,10 @@ const COLUMN_GAP: usize = 3;
 /// Lines of a table are written together until they have this size.
 const WRITE_BYTES: usize = 64 << 10;
 
-/// How a command prints what it found.
+/// The output format of a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Format {
-    /// For people: a table of a listing, indented JSON of an inspection.
+    /// A table for a listing, and indented JSON for an inspection.
     #[default]
     Table,
     /// One JSON object a line.
@@ -267,7 +267,7 @@ fn append_row<'r>(
     text.push('\n');
 }
 
-/// As many characters of an id as tell it from others for a person.
+/// Length of a shortened ID.
 const SHORT_ID_LEN: usize = 12;
 
 /// The beginning of an id, as tables show it.

@@ -1,4 +1,4 @@
-//! What an inspection prints for people: names and values, a line each, under Docker's headings.
+//! The text output of an inspection: one name and value per line, under Docker's headings.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ impl Page {
         self.0.push(format!("{:depth$}{name}:", ""));
     }
 
-    /// A value under its name; nothing for an empty one.
+    /// Adds a named value, unless it is empty.
     pub fn value(&mut self, depth: usize, name: &str, value: impl AsRef<str>) {
         let value = one_line(value.as_ref());
         if value.is_empty() {
@@ -35,7 +35,7 @@ impl Page {
         self.0.push(format!("{name:width$}{}", one_line(value.as_ref())).trim_end().to_owned());
     }
 
-    /// Keys with their values, nothing for none.
+    /// Adds keys with their values, unless there are none.
     pub fn pairs(&mut self, name: &str, pairs: &BTreeMap<String, String>) {
         if pairs.is_empty() {
             return;
@@ -54,7 +54,6 @@ impl Page {
         self.0.extend(text.lines().map(|line| line.chars().map(visible).collect::<String>()));
     }
 
-    /// What was written.
     pub fn into_lines(self) -> Vec<String> {
         self.0
     }

@@ -36,7 +36,7 @@ pub async fn resolve<S: Stored>(connection: &Connection, given: &str) -> Result<
     Err(Failure::NotFound { noun: S::NOUN, name: given.to_owned() })
 }
 
-/// As [`resolve`], where `self` stands for the node that the daemon runs on.
+/// Like [`resolve`], but `self` names the node that the daemon runs on.
 pub async fn resolve_node(connection: &Connection, given: &str) -> Result<Node, Failure> {
     if given != "self" {
         return resolve(connection, given).await;

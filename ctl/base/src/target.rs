@@ -42,7 +42,7 @@ enum Chosen {
     CurrentContext,
 }
 
-/// Where a command connects to.
+/// The daemon or swarm that a command connects to.
 #[derive(Clone, Debug)]
 pub enum Target {
     Socket(PathBuf),

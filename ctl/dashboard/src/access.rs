@@ -25,7 +25,7 @@ const TOKEN_BYTES: usize = 32;
 /// Maximum sessions of the link or the password; beyond it, the one that was idle for longest is dropped.
 const SESSIONS_MAX: usize = 64;
 
-/// The same for each user. The managers follow the swarm once for each session that is in use.
+/// Maximum number of sessions of one user. Each active session costs the managers one watch.
 const USER_SESSIONS_MAX: usize = 8;
 /// A session ends after this time without a request.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -34,11 +34,11 @@ const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 /// The minimum length of a password, which gives control of the swarm.
 const PASSWORD_CHARS_MIN: usize = 12;
 
-/// How people sign in.
+/// The way in which users sign in.
 pub enum Access {
     /// With links that work once. There is always one that is unused; each is sent here.
     Links(watch::Sender<String>),
-    /// With a password.
+    /// Users sign in with a password.
     Password(Password),
     /// Only as users of the swarm, which is possible with the others too.
     Users,
@@ -145,7 +145,7 @@ impl Sessions {
         Ok(self.start(None, now))
     }
 
-    /// Starts a session for somebody who was authenticated, and returns its secret.
+    /// Starts a session after a successful authentication, and returns its secret.
     pub fn start(&self, user: Option<Arc<User>>, now: Instant) -> Zeroizing<String> {
         let mut state = self.lock();
         let is_same = |session: &Session| {

@@ -75,9 +75,9 @@ const ALLOWED: &[Allowed] = &[
 /// Whether a page may run a command, and if it changes something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It only reads.
+    /// The command only reads.
     Reads,
-    /// It changes the swarm.
+    /// The command changes the swarm.
     Changes,
     /// Pages may not run it.
     Refused,
@@ -118,7 +118,7 @@ pub enum RunError {
     OutputTooLong,
 }
 
-/// What a command printed.
+/// The output of a command.
 #[derive(Debug, Serialize)]
 pub struct Printed {
     /// The exit code; `null` if a signal ended it.

@@ -1,7 +1,7 @@
-//! Refuses requests that other sites make, and tells browsers what pages may do.
+//! Refuses cross-site requests, and sets the security headers of pages.
 //!
-//! A browser sends the session's cookie only with requests of our own pages. The rules here hold without that as well: the
-//! `Host` must be ours, so that nobody's domain can be pointed at the dashboard, and so must the `Origin`.
+//! A browser sends the session's cookie only with requests of our own pages. The rules here do not
+//! rely on that: the `Host` must be ours, which prevents DNS rebinding, and so must the `Origin`.
 
 use std::{net::IpAddr, str::FromStr};
 
@@ -21,7 +21,7 @@ use crate::reply::Refusal;
 pub enum Hosts {
     /// `localhost` and loopback addresses; the port does not matter, since it may be forwarded.
     Loopback,
-    /// Those that the certificate is for, and the loopback ones.
+    /// The hosts that the certificate is valid for, and loopback hosts.
     Certificate(CertificateDer<'static>),
     /// That of a reverse proxy. A proxy may also send the address that it connects to.
     Proxy(PublicUrl),

@@ -46,7 +46,7 @@ pub async fn follow(
     let options = LogSubscriptionOptions {
         streams: Vec::new(),
         follow: true,
-        // A negative number stands for the last lines, as in SwarmKit.
+        // A negative number selects the last lines, as in SwarmKit.
         tail: -query.tail.clamp(1, TAIL_MAX) - 1,
         since: None,
     };

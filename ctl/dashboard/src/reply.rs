@@ -13,7 +13,7 @@ use http::{StatusCode, header};
 use serde_json::json;
 use tokio::sync::Semaphore;
 
-/// Why a request was refused, in a sentence for people.
+/// The status and the message with which a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refusal(pub StatusCode, pub &'static str);
 

@@ -36,7 +36,6 @@ const STREAMS_MAX: usize = 256;
 
 /// The dashboard's configuration.
 pub struct Options {
-    /// How people sign in.
     pub access: Access,
     /// The host names that it accepts.
     pub hosts: Hosts,
@@ -48,7 +47,8 @@ pub struct Options {
 
 pub struct Inner {
     pub channel: Channel,
-    /// For the sessions of the link or the password, if there can be such.
+    /// The rows that sessions of the link or the password share. `None` if there are no such
+    /// sessions.
     live: Option<Live>,
     pub sessions: Sessions,
     pub hosts: Hosts,
@@ -59,7 +59,7 @@ pub struct Inner {
     _tasks: JoinSet<()>,
 }
 
-/// What all handlers share.
+/// The state that all handlers share.
 pub type Context = Arc<Inner>;
 
 /// The dashboard of one swarm. Cheap to clone; it follows the swarm until the last clone is dropped.
@@ -142,7 +142,7 @@ impl Dashboard {
 
 #[derive(Deserialize)]
 struct Position {
-    /// The last event of a page that opened the stream anew itself.
+    /// The last event that the page received before it reopened the stream.
     #[serde(default)]
     after: String,
 }

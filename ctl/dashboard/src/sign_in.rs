@@ -73,7 +73,7 @@ impl Browser {
         self.session.is_some()
     }
 
-    /// For whom its calls are made.
+    /// The user on whose behalf this browser's calls are made.
     pub fn on_behalf_of(&self) -> OnBehalfOf {
         OnBehalfOf { token: self.user.as_ref().map(|user| user.token.clone()), browser: self.addr }
     }
@@ -292,7 +292,7 @@ pub async fn sign_out(
         context.sessions.sign_out(secret);
     }
     if let Some(user) = &browser.user {
-        // Nobody else has the token of a provider's sign-in, and it expires anyway.
+        // Only this session has the token of a provider's sign-in, and the token expires anyway.
         let _ = timeout(
             CALL_TIMEOUT,
             browser.client(&context, Some(user.token.clone())).sign_out(SignOutRequest {}),

@@ -76,7 +76,8 @@ impl User {
         self.lock().grants.clone()
     }
 
-    /// Asks for the grants again. If they have changed, the user's pages start anew. Without an answer they stay.
+    /// Reloads the grants. If they have changed, the user's pages restart. If the call fails, the
+    /// old grants stay.
     pub async fn refresh(&self) {
         let answer = grants(self.channel.clone()).await;
         let mut state = self.lock();

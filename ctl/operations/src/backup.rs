@@ -34,7 +34,8 @@ pub async fn receive(
     failed: impl Fn(BackupError) -> Failure + Copy,
 ) -> Result<BackupFacts, Failure> {
     const DOING: &str = "back up the swarm";
-    // The daemon limits how long it waits for a leader, and nobody how long a large backup takes.
+    // No deadline is set: a large backup may take long, and the daemon limits its own wait for a
+    // leader.
     let parts = connection.backups().create_backup(Request::new(CreateBackupRequest {})).await;
     let mut parts = parts.map_err(Failure::call(DOING))?.into_inner();
     let next = async |parts: &mut Streaming<BackupPart>| {

@@ -99,7 +99,7 @@ fn text(value: &Value) -> String {
     }
 }
 
-/// Those of `these` that `others` lack; of equal ones as many as there are more.
+/// The items of `these` that are not in `others`. Duplicates are counted.
 fn without(these: &[String], others: &[String]) -> Vec<String> {
     let mut counts: HashMap<&str, usize> = HashMap::new();
     for other in others {

@@ -1,4 +1,4 @@
-//! Tasks that move to other nodes: what the managers tell of them, and waiting until they have moved.
+//! Lists the tasks that move to other nodes, and waits until they have moved.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -14,14 +14,15 @@ use skep_proto::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::wait::{SILENCE_MAX, TICK, is_passing};
+use crate::wait::{SILENCE_MAX, TICK, is_transient};
 
-/// The time that the leader has where the answer is only an addition to others.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
+/// The answer only adds details to other output, so the timeout is short.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Waiting tasks that are named while a command waits; the others are counted.
 const TASKS_NAMED_MAX: usize = 5;
 
-/// What is known of those of the nodes that are being emptied; nothing if the leader cannot tell.
+/// Lists the moves of those `nodes` that are being drained. The result is empty if the leader does
+/// not answer.
 pub async fn drains(connection: &Connection, nodes: &[Node]) -> ListMovesResponse {
     let emptied = nodes.iter().filter(|node| Drain::of(node).is_some());
     let node_ids: Vec<String> = emptied.map(|node| node.id.clone()).collect();
@@ -29,7 +30,7 @@ pub async fn drains(connection: &Connection, nodes: &[Node]) -> ListMovesRespons
         return ListMovesResponse::default();
     }
     let request = ListMovesRequest { node_ids, service_ids: Vec::new() };
-    let limit = ANSWER_TIME_MAX.min(connection.timeout());
+    let limit = ANSWER_TIMEOUT.min(connection.timeout());
     let reply = connection.moves().list_moves(connection.request_within(request, limit)).await;
     reply.map(tonic::Response::into_inner).unwrap_or_default()
 }
@@ -76,20 +77,20 @@ pub struct MoveProgress<'c> {
     connection: &'c Connection,
     request: ListMovesRequest,
     quiet: bool,
-    /// What stands on the screen already.
+    /// The lines that were printed already.
     shown: BTreeSet<String>,
     left: u64,
     asked_before: bool,
 }
 
 impl<'c> MoveProgress<'c> {
-    /// Of the moves that `request` asks for.
     pub fn new(connection: &'c Connection, request: ListMovesRequest, quiet: bool) -> Self {
         let shown = BTreeSet::new();
         MoveProgress { connection, request, quiet, shown, left: 0, asked_before: false }
     }
 
-    /// The state of the moves. From the second time on, a moment later. Goes on while the leader changes.
+    /// Returns the state of the moves. Every call after the first waits for one tick. Retries while
+    /// the leader changes.
     pub async fn next(&mut self) -> Result<ListMovesResponse, Failure> {
         if std::mem::replace(&mut self.asked_before, true) {
             sleep(TICK).await;
@@ -99,7 +100,7 @@ impl<'c> MoveProgress<'c> {
             let request = self.connection.request(self.request.clone());
             match self.connection.moves().list_moves(request).await {
                 Ok(reply) => return Ok(reply.into_inner()),
-                Err(status) if is_passing(&status) && Instant::now() < lost_after => {
+                Err(status) if is_transient(&status) && Instant::now() < lost_after => {
                     sleep(TICK).await;
                 }
                 Err(status) => return Err(Failure::call("follow the moves")(status)),
@@ -116,7 +117,8 @@ impl<'c> MoveProgress<'c> {
             eprintln!("overall progress: {}", count(left));
             self.left = left;
         }
-        // A new task that is on its way is worth a line only with an error, which follows its state.
+        // A task that is already starting is shown only if it has an error, which follows its
+        // state.
         let waits = |task: &&TaskMove| match task.begun {
             true => task.waits_for.contains(": "),
             false => !task.waits_for.is_empty(),

@@ -3,7 +3,7 @@
 use skep_ctl_base::errors::one_line;
 use skep_proto::skep::{FilterRejection, PlacementExplanation};
 
-/// How many nodes are named under a filter; --verbose names all that the managers tell of.
+/// Number of nodes that are listed under a filter, unless `--verbose` is given.
 pub const NODES_SHOWN: usize = 5;
 
 /// The nodes that each filter rejects for `tasks`, as text.

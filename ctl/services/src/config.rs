@@ -43,7 +43,7 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Create(create) => create.run(session).await,
         Command::Ls(list) => stored::list::<Config>(list, session).await,
         Command::Inspect(inspect) => {
-            stored::inspect_or_tell(inspect, payload::config, session).await
+            stored::inspect_with_pretty(inspect, payload::config, session).await
         }
         Command::Rm(remove) => stored::remove::<Config>(&remove.names, false, session).await,
     }

@@ -1,4 +1,4 @@
-//! Secrets and configs for people, a line each.
+//! The text output of `secret inspect` and `config inspect`.
 
 use skep_ctl_base::page::Page;
 use skep_proto::swarmkit::{Annotations, Config, Driver, Meta, Secret};

@@ -49,7 +49,7 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Create(create) => create.run(session).await,
         Command::Ls(list) => stored::list::<Secret>(list, session).await,
         Command::Inspect(inspect) => {
-            stored::inspect_or_tell(inspect, payload::secret, session).await
+            stored::inspect_with_pretty(inspect, payload::secret, session).await
         }
         Command::Rm(remove) => stored::remove::<Secret>(&remove.names, false, session).await,
     }

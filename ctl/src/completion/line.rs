@@ -62,8 +62,8 @@ impl Line {
         Line { words, kept, quote }
     }
 
-    /// What bash has to insert for a candidate, so that the shell reads it as this text. Nothing if the candidate does not
-    /// continue what was typed.
+    /// The text that bash must insert so that the shell reads it as `candidate`. Returns `None` if
+    /// the candidate does not continue what was typed.
     pub fn insertion(&self, candidate: &str) -> Option<String> {
         let kept = self.words.last().map_or("", |word| &word[..self.kept]);
         let rest = candidate.strip_prefix(kept)?;

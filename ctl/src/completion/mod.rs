@@ -109,7 +109,7 @@ impl Complete {
     }
 }
 
-/// What could stand in the place of the last word.
+/// The completions of the last word.
 fn candidates(command: Command, words: Vec<String>, runtime: Handle) -> Vec<CompletionCandidate> {
     let lookup = Lookup { choice: choice(&command, &words), runtime };
     let mut command = with_names(command, None, &lookup);
@@ -131,7 +131,7 @@ fn choice(command: &Command, words: &[String]) -> Choice {
     unfinished.map(|found| Choice::of(&found)).unwrap_or_default()
 }
 
-/// The same command line with a lookup behind each argument that is marked with [`NameArg`].
+/// Adds a name lookup to each argument that is marked with [`NameArg`].
 fn with_names(command: Command, group: Option<Kind>, lookup: &Lookup) -> Command {
     let command = command.mut_args(|argument| {
         if let Some(names) = argument.get::<NameArg>().copied() {

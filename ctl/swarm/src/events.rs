@@ -84,7 +84,7 @@ fn end(error: EventError) -> Failure {
     }
 }
 
-/// A change on one line, for people.
+/// Formats an event as one line of text.
 fn text(event: &ObjectEvent) -> String {
     let attributes: Vec<String> =
         event.attributes.iter().map(|(k, v)| format!("{k}={}", one_line(v))).collect();

@@ -142,7 +142,7 @@ fn print_status(output: &mut Output, status: &GetRaftStatusResponse) -> Result<(
     output.table(COLUMNS, &rows)
 }
 
-/// How many managers the group can still lose.
+/// Describes how many more managers may fail.
 fn may_fail(status: &GetRaftStatusResponse) -> String {
     match status.tolerated_failures {
         None => "unknown: no leader answers".to_owned(),

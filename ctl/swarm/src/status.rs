@@ -70,7 +70,7 @@ fn docker_host(control: &Path) -> Option<String> {
     Some(format!("export DOCKER_HOST={address}"))
 }
 
-/// What the daemon says of itself.
+/// Asks the daemon for its status.
 pub(crate) async fn ask(target: &Target, timeout: Duration) -> Result<GetStatusResponse, Failure> {
     let connection = target.open(timeout).await?;
     let reply = connection.daemon().get_status(connection.request(GetStatusRequest {})).await;
@@ -126,7 +126,7 @@ fn word(state: DaemonState) -> &'static str {
     }
 }
 
-/// Prints what the daemon says of itself for people.
+/// Prints the daemon's status as text.
 pub(crate) fn print(output: &mut Output, status: &GetStatusResponse) -> Result<(), Failure> {
     let role = status.role.strip_prefix("swarm-").unwrap_or(&status.role);
     let role = if status.is_leader { format!("{role} (leader)") } else { role.to_owned() };

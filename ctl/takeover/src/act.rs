@@ -49,7 +49,7 @@ pub struct JoinOptions {
 }
 
 impl JoinOptions {
-    /// By way of this engine alone.
+    /// Options that join through this engine only.
     pub(crate) fn by_engine(docker_socket: Option<PathBuf>) -> JoinOptions {
         JoinOptions { docker_socket, ..JoinOptions::default() }
     }

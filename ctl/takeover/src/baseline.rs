@@ -29,7 +29,7 @@ use crate::inventory::is_skep;
 /// A container that ran.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Container {
-    /// What its task is called, such as `web.1`.
+    /// The name of the container's task, such as `web.1`.
     pub name: String,
     pub node: String,
     pub container: String,
@@ -41,7 +41,7 @@ pub struct Container {
 /// Containers and objects at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Baseline {
-    /// What ran, by the ID of its task.
+    /// The running containers, by task ID.
     pub containers: BTreeMap<String, Container>,
     /// Objects by kind and ID, such as `service 1f2…`, each with its name and all that was asked for.
     pub objects: BTreeMap<String, Value>,
@@ -90,7 +90,7 @@ impl SwarmState {
         Ok(SwarmState { tasks, objects, names: Names::all(connection).await? })
     }
 
-    /// What later ones are compared with.
+    /// The baseline that later states are compared with.
     pub fn baseline(&self) -> Baseline {
         let running = |task: &&Task| {
             let state = task.status.as_ref().map_or(TaskState::New, |status| status.state());
@@ -135,7 +135,7 @@ fn node_json(node: &Node) -> Option<Value> {
     Some(asked)
 }
 
-/// Without what a takeover changes.
+/// The cluster as JSON, without the fields that a takeover changes.
 fn cluster_json(mut cluster: Cluster) -> Value {
     if let Some(annotations) = cluster.spec.as_mut().and_then(|spec| spec.annotations.as_mut()) {
         annotations.labels.remove(TIMING_LABEL);
@@ -163,35 +163,35 @@ fn container(task: &Task, names: &Names) -> Container {
     }
 }
 
-/// What became of a container that ran.
+/// What happened to a container since the baseline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ContainerOutcome {
-    /// It runs on.
+    /// The container is still running.
     Runs,
-    /// It ended with this exit code, and nobody had told it to.
+    /// The container exited with this code, without having been told to stop.
     Ended(i32),
     /// The managers told it to stop.
     Stopped,
-    /// Its task has another container or process.
+    /// The task has another container or process.
     Replaced(Container),
     /// The managers gave its task up with its node.
     Lost,
-    /// Its task is not kept any more, so nobody can say.
+    /// The task was deleted, so the outcome is unknown.
     Unknown,
 }
 
-/// What a comparison found.
+/// The result of a comparison with the baseline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Comparison {
     /// Containers that run on.
     pub running: usize,
     /// Containers that ended by themselves, in a line each. No reason to stop.
     pub ended: Vec<String>,
-    /// What is not as it was, in a line each.
+    /// One line for each difference.
     pub different: Vec<String>,
 }
 
-/// Compares what is with what was. Objects and containers that have come since are nobody's loss.
+/// Compares the current state with the baseline. New objects and containers are ignored.
 pub fn compare(before: &Baseline, now: &SwarmState) -> Comparison {
     let mut found = Comparison::default();
     let tasks: BTreeMap<&str, &Task> = now.tasks.iter().map(|t| (t.id.as_str(), t)).collect();
@@ -235,7 +235,8 @@ fn outcome(before: &Container, task: Option<&Task>, names: &Names) -> ContainerO
     let status = task.status.clone().unwrap_or_default();
     match status.state() {
         TaskState::Running => {
-            // The time is no sign: an engine tells it anew when another manager sends it the same task.
+            // The time is not compared: an engine reports a new one when another manager sends it
+            // the same task.
             let same = (&now.container, now.pid) == (&before.container, before.pid);
             if same { ContainerOutcome::Runs } else { ContainerOutcome::Replaced(now) }
         }
@@ -258,7 +259,7 @@ fn title(key: &str, object: &Value) -> String {
     format!("{kind} {name}")
 }
 
-/// As many characters of a difference as a line takes.
+/// Maximum length of the line for one difference.
 const LINE_CHARS_MAX: usize = 200;
 
 fn shortened(difference: &Difference) -> String {

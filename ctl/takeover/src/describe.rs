@@ -29,7 +29,7 @@ pub fn action(step: &Step, view: &SwarmView) -> String {
     }
 }
 
-/// What is waited for: "for m1 to …".
+/// Describes a wait condition: "for m1 to …".
 pub fn waiting(condition: &WaitCondition, view: &SwarmView) -> String {
     let name = |id: &str| name(id, view);
     match condition {
@@ -51,7 +51,7 @@ pub fn waiting(condition: &WaitCondition, view: &SwarmView) -> String {
     }
 }
 
-/// What the operator has to know before a step.
+/// The warning to show before a step.
 pub fn caution(step: &Step, view: &SwarmView, direction: Direction) -> Option<&'static str> {
     let last = view.managers(Kind::Stock).count() == 1;
     match step {

@@ -9,7 +9,7 @@ use skep_ctl_base::errors::{Failure, one_line};
 use skep_ctl_operations::machine::engine::request;
 use zeroize::Zeroizing;
 
-/// What it takes to join a swarm as a manager.
+/// The addresses and the token that are needed to join a swarm as a manager.
 pub struct Invitation {
     pub managers: Vec<String>,
     pub token: Zeroizing<String>,

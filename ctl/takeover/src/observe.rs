@@ -19,7 +19,7 @@ use crate::inventory::{engine_version, is_skep};
 /// A member that lacks at most this many log entries is caught up: a busy swarm writes while one looks.
 const LAG_ENTRIES_MAX: u64 = 500;
 
-/// What the local daemon is in the swarm.
+/// The role of the local daemon in the swarm.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Local {
     /// Part of no swarm.
@@ -31,14 +31,14 @@ pub enum Local {
     Manager,
 }
 
-/// Who made a node's daemon.
+/// The implementation that a node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Docker.
     Stock,
     /// This project.
     Skep,
-    /// It has not reported itself yet.
+    /// The node has not reported its description yet.
     Unknown,
 }
 

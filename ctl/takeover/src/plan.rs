@@ -28,13 +28,13 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// Its name on the command line.
+    /// The name on the command line.
     pub fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 }
 
-/// Where the managers are to run.
+/// Whether Skep replaces the stock managers, or the reverse.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Direction {
@@ -49,7 +49,7 @@ pub enum Direction {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Goal {
     pub direction: Direction,
-    /// How many Skep managers a takeover needs.
+    /// The number of Skep managers that a takeover needs.
     pub managers: usize,
     /// IDs of the nodes that an undo makes managers.
     pub back_to: BTreeSet<String>,
@@ -62,7 +62,7 @@ pub struct Goal {
 pub enum Step {
     /// The local daemon joins the swarm.
     Join,
-    /// Nothing can be changed until this is so.
+    /// No change is possible until this condition holds.
     Await(WaitCondition),
     /// This node becomes the leader.
     Lead(String),
@@ -82,12 +82,12 @@ pub enum Step {
     Done,
 }
 
-/// What is waited for.
+/// A condition that a takeover waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WaitCondition {
     /// The local node, a worker, is promoted on another manager.
     OwnPromotion,
-    /// This manager has reported itself: before, nobody knows whose it is.
+    /// This manager has reported its description. Until then its implementation is unknown.
     Report(String),
     /// So many Skep managers are members and answer.
     Managers { have: usize, want: usize },

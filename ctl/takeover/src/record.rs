@@ -1,7 +1,8 @@
-//! The record of a takeover: a JSON file that outlives each run, and through which `pause`, `resume` and `abort` reach one.
+//! The record of a takeover: a JSON file that outlives each run. `pause`, `resume` and `abort`
+//! control a run through it.
 //!
-//! Two locks guard it. The folder's is held while the file is read and written anew; the run's own, on a file beside it, for
-//! as long as a run lasts.
+//! Two locks guard it. The folder's lock is held while the file is read and rewritten. The run's
+//! lock, on a file beside it, is held for the whole run.
 
 use std::{
     fs::{self, DirBuilder, File},
@@ -24,11 +25,11 @@ pub const FOLDER: &str = "/var/lib/skep-takeover";
 /// The version of the file's format.
 const FORMAT: u32 = 1;
 
-/// What the operator wants of a run.
+/// The operator's request to a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Wish {
-    /// Go on.
+    /// Continue the run.
     #[default]
     Go,
     /// Change nothing more for now.
@@ -80,7 +81,7 @@ impl Record {
     }
 }
 
-/// Where a record is kept.
+/// The file that holds a record.
 #[derive(Clone, Debug)]
 pub struct RecordFile {
     path: PathBuf,
@@ -118,7 +119,6 @@ impl RecordFile {
         }
     }
 
-    /// Where it is.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -169,7 +169,7 @@ impl RecordFile {
         }
     }
 
-    /// Claims the right to change the swarm; nothing if another run has it.
+    /// Takes the lock that allows changes to the swarm. Returns `None` if another run holds it.
     pub fn lock_run(&self) -> Result<Option<RunLock>, Failure> {
         let lock = || {
             drop(self.locked_folder()?);

@@ -53,7 +53,7 @@ pub async fn abort_run(options: &Options, session: &Session) -> Result<bool, Fai
 }
 
 impl Set {
-    /// Writes the wish into the record.
+    /// Writes the operator's request into the record.
     pub(crate) async fn run(self, wish: Wish, mut session: Session) -> Result<(), Failure> {
         let file = file(self.record.as_deref(), &session).await?;
         set(&file, wish)?;
@@ -71,7 +71,7 @@ fn set(file: &RecordFile, wish: Wish) -> Result<(), Failure> {
 async fn file(named: Option<&Path>, session: &Session) -> Result<RecordFile, Failure> {
     let cluster = match named {
         Some(_) => String::new(),
-        // A daemon in trouble does not keep the record from being found.
+        // The record must be found even if the daemon is unhealthy.
         None => observe(&session.connection).await.map(|view| view.cluster).unwrap_or_default(),
     };
     RecordFile::locate(named, &cluster)?.ok_or_else(none)

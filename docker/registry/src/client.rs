@@ -32,7 +32,7 @@ pub struct Response {
     pub body: Bytes,
 }
 
-/// Which URLs a registry may refer to.
+/// The rules for the URLs that a registry may refer to.
 struct Trust {
     allows_http: bool,
     allows_loopback: bool,

@@ -16,7 +16,7 @@ pub struct Distribution {
     pub platforms: Option<Vec<Platform>>,
 }
 
-/// What identifies a manifest.
+/// The fields that identify a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Descriptor {

@@ -67,7 +67,8 @@ impl IntoResponse for ApiError {
 /// Tools match on the texts, which begin as those of Go's gRPC do.
 impl From<Status> for ApiError {
     fn from(status: Status) -> ApiError {
-        // A manager that is being demoted says so a moment before the daemon's status does.
+        // A manager that is being demoted returns this error shortly before the daemon's status
+        // changes.
         if status.message().starts_with("This node is not a swarm manager") {
             return ApiError::unavailable(status.message());
         }

@@ -24,7 +24,7 @@ pub trait Guard: Send + Sync + 'static {
         permission: Permission,
     ) -> BoxFuture<'a, Result<Admission, Status>>;
 
-    /// Tells of a change that the paired engine has answered. It made no call to the daemon.
+    /// Reports a change that the paired engine handled without a call to the daemon.
     fn passed_to_engine(&self, client: &Admission, method: &Method, path: &str, status: StatusCode);
 }
 
@@ -49,7 +49,7 @@ struct ClientServer {
 }
 
 impl Server {
-    /// The same server, whose requests pass this guard.
+    /// Returns this server with `guard` checking its requests.
     #[must_use]
     pub fn with_guard(self, guard: impl Guard) -> Server {
         Server {

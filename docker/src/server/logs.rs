@@ -128,7 +128,7 @@ fn tail(text: &str) -> i64 {
 struct Format {
     timestamps: bool,
     details: bool,
-    /// Without frames: a terminal has one stream.
+    /// Whether the output has no frames, because a terminal has only one stream.
     is_raw: bool,
 }
 

@@ -96,7 +96,8 @@ impl Server {
         })
     }
 
-    /// The same server, with shared limits and without its guard, whose calls to the backend have this entrance.
+    /// Returns a copy of this server whose calls to the backend have this entrance. It shares the
+    /// limits, and has no guard.
     #[must_use]
     pub fn with_entrance(&self, entrance: Entrance) -> Server {
         let context = Context::clone(&self.context);

@@ -30,7 +30,7 @@ pub trait SimulatedStream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 pub trait SimulatedListener: Send + Sync {
     /// The next connection, and the address of its peer.
     fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<(Box<dyn SimulatedStream>, SocketAddr)>;
-    /// Its IP address and port.
+    /// The local IP address and port.
     fn local_addr(&self) -> SocketAddr;
 }
 

@@ -74,7 +74,7 @@ impl Call {
         if let Some(request) = self.request.take_if(|_| is_last) {
             request.finish(End::Complete);
         }
-        // Padding is credit that nobody has to read.
+        // Padding is returned as credit without being read.
         self.waker.is_woken.store(true, SeqCst);
         Ok(())
     }
@@ -84,7 +84,7 @@ impl Call {
         let Some(request) = self.request.take() else { return };
         request.finish(End::Cancelled);
         if let Progress::Handling(response) = &mut self.progress {
-            // Nobody waits for the response.
+            // The response is no longer needed.
             let _ = response.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         }
     }

@@ -16,8 +16,9 @@ use crate::{
     output::{Output, SendWindow},
 };
 
-/// The window of the connection. It is opened again as data arrives, whether or not a handler reads it: the windows of the
-/// streams bound the memory, and a stream that nobody reads cannot hold up a heartbeat.
+/// The flow control window of the connection. It is replenished as data arrives, whether or not a
+/// handler reads it: the windows of the streams bound the memory, and an unread stream cannot block
+/// a heartbeat.
 const WINDOW_BYTES: u32 = 1024 * 1024;
 /// How many more streams may be reset than calls end. A reset frees a place at once, so without a bound a peer could start
 /// calls faster than they are served (CVE-2023-44487).
@@ -59,7 +60,7 @@ pub struct Connection<H> {
     /// The beginning of a frame whose rest has not arrived.
     partial: Vec<u8>,
     decoder: hpack::Decoder,
-    /// In the order of their next turns.
+    /// The calls, in the order in which they are polled next.
     calls: Vec<Call>,
     /// The highest stream that the peer has opened.
     last_stream: u32,

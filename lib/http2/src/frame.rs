@@ -2,7 +2,7 @@
 
 use crate::error::{Code, ProtocolError};
 
-/// What a client sends before its first frame.
+/// The connection preface, which a client sends before its first frame.
 pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Size of a frame without its payload.
 pub const HEADER_BYTES: usize = 9;

@@ -68,7 +68,7 @@ impl BodySender {
         self.0.lock().end = Some(end);
     }
 
-    /// How much more the peer may send, if that is worth a frame.
+    /// The credit to grant to the peer, if it is large enough to send a frame for it.
     pub fn take_credit(&self) -> Option<u32> {
         let mut queue = self.0.lock();
         queue.credit().inspect(|credit| queue.used -= credit)

@@ -42,7 +42,8 @@ where
         }
     }
 
-    /// Asks the peer to start no more calls. Go on polling: the server ends when the open calls have.
+    /// Asks the peer to start no more calls. Keep polling: the server ends when the open calls have
+    /// ended.
     pub fn shut_down(&mut self) {
         self.connection.shut_down();
     }
@@ -98,7 +99,8 @@ where
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         for _ in 0..ROUNDS_PER_POLL {
-            // What wakes a call during the round need not wake this task: the round ends with a look at all calls.
+            // A wakeup of a call during this round need not wake this task, because the round ends
+            // by checking all calls.
             self.connection.waker.take();
             let may_have_input = self.connection.output.is_full()
                 || match self.poll_read(cx)? {

@@ -8,7 +8,7 @@ use crate::InvalidValue;
 /// Finds the value of a name that stands alone.
 pub type Lookup<'l> = &'l dyn Fn(&str) -> Result<Option<String>, InvalidValue>;
 
-/// A variable from its text; a name alone takes the value that `lookup` finds, and stays alone if there is none.
+/// Parses `NAME=VALUE` or `NAME`. A name without a value takes the one that `lookup` finds, if any.
 pub fn assignment(text: &str, lookup: Lookup) -> Result<String, InvalidValue> {
     let (name, value) = match text.split_once('=') {
         Some((name, value)) => (name, Some(value)),

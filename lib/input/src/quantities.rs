@@ -13,7 +13,7 @@ pub fn nano_cpus(text: &str) -> Result<i64, InvalidValue> {
     if !(nano >= 0.0 && nano < i64::MAX as f64) {
         return Err(refused_cpus());
     }
-    // Nothing at all would be no limit.
+    // Zero would mean no limit.
     if nano.round() == 0.0 && count > 0.0 {
         return Err(InvalidValue::new("value too small: the minimum is 1e-9"));
     }

@@ -13,7 +13,7 @@ mod tree;
 pub use parser::parse;
 pub use tree::{Block, Branch, Keyword, Node, Operand, Pipeline, Term, Text};
 
-/// What a template may refer to.
+/// The functions and fields that a template may use.
 pub trait Dialect {
     /// Whether to reject all that Go rejects. Otherwise operands need no space between them, comments may have spaces around
     /// them, field names may begin with a digit, and `else if` and `else with` may follow any block.
@@ -31,11 +31,11 @@ pub trait Dialect {
 pub struct Error {
     /// The byte offset of the `{{` of the invalid action.
     pub at: usize,
-    /// What is wrong with it.
+    /// The cause of the error.
     pub kind: ErrorKind,
 }
 
-/// What is wrong with an action.
+/// Why an action is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
     /// A syntax error within the action. The text quotes nothing of the template.

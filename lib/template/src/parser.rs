@@ -45,7 +45,7 @@ struct OpenBlock<'t> {
     word: &'t str,
     /// The byte offset of its first action.
     at: usize,
-    /// How many variables were in scope before it.
+    /// The number of variables that were in scope before the block.
     variables: usize,
     /// The nodes before it, in the enclosing block.
     preceding: Vec<Node<'t>>,

@@ -32,7 +32,7 @@ pub struct Text<'t> {
 pub struct Block<'t> {
     /// The opening action, then each `else if` and `else with`.
     pub branches: Vec<Branch<'t>>,
-    /// What follows the plain `else`.
+    /// The nodes after the plain `else`.
     pub otherwise: Vec<Node<'t>>,
 }
 

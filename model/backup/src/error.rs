@@ -41,7 +41,7 @@ pub enum BackupError {
     /// The file is sealed, and there is no passphrase.
     #[error("the backup is sealed; set --passphrase-file")]
     NeedsPassphrase,
-    /// There is a passphrase, and the file is not sealed. Somebody may have replaced it.
+    /// A passphrase was given, but the file is not sealed. It may have been replaced.
     #[error("the backup is not sealed; leave --passphrase-file out if that is expected")]
     NotSealed,
     /// Another passphrase.

@@ -27,7 +27,7 @@ use crate::{BackupError, Passphrase, reader::read_part};
 const MAGIC: &[u8; 8] = b"skepback";
 /// The version that this program writes and reads.
 pub const VERSION: u32 = 1;
-/// What every version begins with.
+/// Length of the prefix that all versions of the format share.
 const START_BYTES: usize = 16;
 /// Length of the whole header.
 pub const HEADER_BYTES: usize = 89;

@@ -21,7 +21,7 @@ pub fn root_end(cluster: &Cluster) -> Result<SystemTime, CertificateError> {
     Ok(roots.iter().map(|root| root.not_after).min().unwrap_or(UNIX_EPOCH))
 }
 
-/// How much it matters that the root certificate ends then; nothing if that is long enough.
+/// The severity of a root certificate that expires at `ends`, or `None` if that is far enough away.
 pub fn root_severity(cluster: &Cluster, ends: SystemTime, now: SystemTime) -> Option<Severity> {
     let spec = cluster.spec.as_ref().and_then(|spec| spec.ca_config.as_ref());
     let life = spec.and_then(|spec| spec.node_cert_expiry).and_then(|life| life.try_into().ok());

@@ -6,15 +6,15 @@ use crate::Severity;
 
 /// What does not matter: the times of reports are exact to some seconds.
 const DIFFERENCE_MAX: Duration = Duration::from_secs(60);
-/// From here on certificates are refused.
+/// Certificates are refused when clocks differ by this much or more.
 const REFUSED: Duration = Duration::from_secs(60 * 60);
 
-/// What to do.
+/// The advice of every finding about clocks.
 pub const ADVICE: &str = "Synchronize the clocks with NTP.";
 /// The command for that.
 pub const COMMAND: &str = "timedatectl set-ntp true";
 
-/// How much a difference between two clocks matters; nothing if it does not.
+/// The severity of a difference between two clocks, or `None` if it is harmless.
 pub fn severity(difference: Duration) -> Option<Severity> {
     match difference {
         difference if difference >= REFUSED => Some(Severity::Problem),

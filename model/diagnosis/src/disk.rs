@@ -13,7 +13,7 @@ use crate::{Finding, Severity, finding::command};
 
 /// Free space with which skepd can hold the log and three snapshots of a small swarm. It stops when it cannot write.
 const FREE_BYTES_MIN: u64 = 256 << 20;
-/// The same of a swarm with 100,000 tasks.
+/// The free space that a swarm with 100,000 tasks needs.
 const FREE_BYTES_ENOUGH: u64 = 2 << 30;
 /// Writes that are timed; their median counts.
 const TIMED_WRITES: usize = 5;
@@ -25,7 +25,7 @@ const TIMED_BYTES: usize = 4096;
 pub struct Space {
     /// All of it.
     pub total_bytes: u64,
-    /// What is left for others than root.
+    /// The space that is available to users other than root.
     pub free_bytes: u64,
 }
 
@@ -36,7 +36,7 @@ pub fn space(dir: &Path) -> io::Result<Space> {
     Ok(Space { total_bytes: bytes(stat.f_blocks), free_bytes: bytes(stat.f_bavail) })
 }
 
-/// Whether the space is enough for the state of skepd in `dir`; nothing if it is.
+/// Returns a finding unless `dir` has enough space for the state of skepd.
 pub fn check_free(dir: &Path, free_bytes: Result<u64, &str>) -> Option<Finding> {
     const ID: &str = "disk-space";
     let shown = dir.display();

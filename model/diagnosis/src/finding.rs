@@ -7,18 +7,18 @@ use skep_proto::skep::{DiagnosisFinding, DiagnosisSeverity};
 /// Names in one sentence; more are counted.
 const NAMES_SHOWN_MAX: usize = 10;
 
-/// How much a finding matters.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     /// Something does not work, or will fail unless it is dealt with.
     Problem,
-    /// It works, and something may suffer.
+    /// The swarm works, but may be degraded.
     Warning,
-    /// It could not be checked.
+    /// The check could not run.
     Unchecked,
     /// Good to know.
     Note,
-    /// It was checked, and nothing is wrong.
+    /// The check found nothing wrong.
     Fine,
 }
 
@@ -27,7 +27,7 @@ pub enum Severity {
 pub struct Finding {
     /// Its kind: lower case with dashes, the same in all releases.
     pub id: Cow<'static, str>,
-    /// How much it matters.
+    /// The severity of this finding.
     pub severity: Severity,
     /// What was found, in one sentence.
     pub what: String,
@@ -57,7 +57,7 @@ impl Finding {
         }
     }
 
-    /// Nothing is wrong.
+    /// Creates the finding of a check that found nothing wrong.
     pub fn fine(id: &'static str, what: impl Into<String>) -> Finding {
         Finding::new(id, Severity::Fine, what, "")
     }

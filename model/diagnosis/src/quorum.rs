@@ -1,11 +1,12 @@
 //! How many managers a swarm can lose.
 
-/// Of a group with this many managers, how many have to answer so that anything can be changed.
+/// The number of managers that must answer for a group of `members` to accept writes.
 pub fn quorum(members: usize) -> usize {
     members / 2 + 1
 }
 
-/// How many more managers may fail before nothing can be changed any more. Nothing if there is no quorum already.
+/// The number of managers that may still fail without losing the quorum, or `None` if it is lost
+/// already.
 pub fn margin(members: usize, answering: usize) -> Option<usize> {
     answering.checked_sub(quorum(members))
 }

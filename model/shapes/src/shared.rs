@@ -75,7 +75,7 @@ pub struct TaskShapes {
 }
 
 impl TaskShapes {
-    /// For clients of version `1.minor` of the API.
+    /// Creates the shapes for clients of API version `1.minor`.
     pub fn for_version(minor: u32) -> TaskShapes {
         TaskShapes { minor, specs: Written::default(), networks: Written::default() }
     }

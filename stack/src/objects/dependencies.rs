@@ -6,7 +6,7 @@ use crate::{Error, forms::Entry, tree::Value};
 /// A service that another one waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Dependency {
-    /// Its name in the swarm.
+    /// The name of the service in the swarm.
     pub service: String,
     pub condition: Condition,
     /// If false, the dependent service starts even if this one fails.
@@ -15,12 +15,12 @@ pub struct Dependency {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Condition {
-    /// Its tasks run.
+    /// The service's tasks are running.
     #[default]
     Started,
     /// Its tasks run, and their health checks succeed.
     Healthy,
-    /// Its tasks have ended without an error.
+    /// The service's tasks have ended without an error.
     Completed,
 }
 

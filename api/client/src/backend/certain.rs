@@ -1,8 +1,8 @@
-//! Writes that go on when the leader is lost.
+//! Writes that are retried when the leader is lost.
 //!
-//! A manager repeats no write that may have been carried out, and says so. Here it is repeated, because the answer shows what
-//! became of the first attempt: a name is taken, an object is gone, or a version is old. Then the objects tell whether they are
-//! what was asked for.
+//! A manager does not retry a write that may have been carried out, and reports that. Here it is
+//! retried, because the answer shows the outcome of the first attempt: a name is taken, an object
+//! is gone, or a version is old. The stored objects then show whether the write succeeded.
 
 use skep_proto::swarmkit;
 use tonic::{Code, Response, Status};
@@ -42,7 +42,7 @@ fn is_uncertain(status: &Status) -> bool {
         && status.message().contains(UNCERTAIN)
 }
 
-/// These methods hide those of the client.
+/// Defines methods that shadow those of the generated client.
 macro_rules! creates {
     ($($create:ident($Request:ident) -> $Response:ident { $object:ident },
        $list:ident($List:ident, $filters:ident) -> $objects:ident;)*) => {

@@ -140,7 +140,7 @@ impl Backend {
         LogsClient::new(self.services.clone()).max_decoding_message_size(usize::MAX)
     }
 
-    /// How full networks are.
+    /// A client for the address usage of networks.
     pub fn networks(&self) -> NetworksClient<Services> {
         NetworksClient::new(self.services.clone())
     }

@@ -62,7 +62,7 @@ pub(super) fn is_final<T>(answer: &Result<T, Status>) -> bool {
     }
 }
 
-/// These methods hide those of the client.
+/// Defines methods that shadow those of the generated client.
 macro_rules! reads {
     ($($method:ident($Request:ident) -> $Response:ident = $name:literal;)*) => {
         impl Swarm {$(

@@ -31,7 +31,7 @@ pub fn look_up<'v>(object: &'v Value, path: &[String]) -> Result<&'v Value, Fiel
     Ok(value)
 }
 
-/// A value as a person reads it: strings without quotes, nothing for null, the rest as JSON.
+/// Formats a value for display: strings without quotes, null as empty text, and the rest as JSON.
 pub fn plain(value: &Value) -> String {
     match value {
         Value::Null => String::new(),

@@ -26,12 +26,11 @@ pub struct Selection {
 /// A kind of object that is stored in the cluster.
 #[allow(async_fn_in_trait, reason = "used with the types of this crate alone, on one thread")]
 pub trait Stored: Sized {
-    /// What operators call it.
+    /// The name of this kind of object in messages.
     const NOUN: &'static str;
 
-    /// Its id.
     fn id(&self) -> &str;
-    /// Its name; of a node, its host name.
+    /// The object's name. A node's name is its host name.
     fn name(&self) -> &str;
     /// The object of this id.
     async fn get(connection: &Connection, id: &str) -> Result<Option<Self>, Status>;

@@ -27,9 +27,9 @@ pub struct Contexts {
 #[derive(Clone, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Context {
-    /// As they were given at the login.
+    /// The addresses that were given to `skep login`.
     pub addresses: Vec<String>,
-    /// As the swarm last named them.
+    /// The addresses of the managers that the swarm reported last.
     pub managers: Vec<String>,
     pub user: String,
     /// Empty after a logout.
@@ -48,7 +48,7 @@ fn path() -> Option<PathBuf> {
 }
 
 impl Contexts {
-    /// There are none without a file.
+    /// Reads the contexts. A missing file counts as empty.
     pub fn read() -> Result<Contexts, Failure> {
         let Some(path) = path().filter(|path| path.exists()) else {
             return Ok(Contexts::default());

@@ -132,7 +132,7 @@ async fn exchange(connection: &Connection, request: SignInRequest) -> Result<Use
         .map_err(|_| Failure::Incomplete { doing: "sign in".to_owned(), missing: "token" })
 }
 
-/// Who the connection is to the swarm.
+/// Asks the swarm as which user the connection is authenticated.
 pub async fn identity(connection: &Connection) -> Result<GetIdentityResponse, Failure> {
     let reply =
         connection.authentication().get_identity(connection.request(GetIdentityRequest {})).await;

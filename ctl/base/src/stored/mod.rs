@@ -52,14 +52,14 @@ pub struct Remove {
     pub names: Vec<String>,
 }
 
-/// How a kind of object is printed.
+/// A kind of object that can be listed and inspected.
 pub trait Shown: Stored {
     /// The columns of a listing.
     const COLUMNS: &'static [Column];
 
-    /// Its row: a value for each column, and "ID".
+    /// The object's row in a listing: a value for each column, and "ID".
     fn row(&self) -> Value;
-    /// It in full, in Docker's shape.
+    /// The whole object in the format of Docker's API.
     fn inspected(&self) -> Value;
 }
 
@@ -87,8 +87,8 @@ pub async fn inspect<S: Shown>(command: Inspect, mut session: Session) -> Result
     all_done(failures)
 }
 
-/// Prints the named objects, with `lines` for people.
-pub async fn inspect_or_tell<S: Shown>(
+/// Prints the named objects. `lines` formats the text output.
+pub async fn inspect_with_pretty<S: Shown>(
     command: Inspection,
     lines: fn(&S) -> Vec<String>,
     mut session: Session,
@@ -145,7 +145,7 @@ pub fn all_done(mut failures: Vec<Failure>) -> Result<(), Failure> {
     }
 }
 
-/// What the `--filter` options ask for.
+/// Parses the `--filter` options.
 pub fn selection(filters: &[String]) -> Result<Selection, Failure> {
     let mut selection = Selection::default();
     for filter in filters {

@@ -1,8 +1,8 @@
-//! Follows the objects of the swarm by the manager's watch.
+//! Follows the objects of the swarm through the manager's watch.
 //!
-//! First the watch is opened, then all objects are listed, then the changes since then are applied: an object that is older
-//! than its row is skipped, so nothing is missed and nothing goes back. A broken watch begins anew, and browsers get only
-//! what is different.
+//! First the watch is opened, then all objects are listed, then the changes since then are applied.
+//! An object that is older than its row is skipped, so no change is missed or reverted. A broken
+//! watch is reopened, and browsers get only the differences.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -55,7 +55,7 @@ pub async fn run(live: Live, channel: Channel) {
     }
 }
 
-/// Says why the rows may be old; nothing if they are not.
+/// Sets the reason why the rows may be stale. An empty text clears it.
 fn set_error(live: &Live, error: &str) {
     #[derive(Serialize)]
     struct Row<'e> {

@@ -1,4 +1,5 @@
-//! The last batches of changes, so that a browser that was away for a moment gets only those that it missed. Pure.
+//! The most recent batches of changes, so that a browser that reconnects gets only those that it
+//! missed. This module does no I/O.
 
 use std::collections::VecDeque;
 
@@ -15,7 +16,7 @@ pub struct Position {
 }
 
 impl Position {
-    /// Reads what a browser sends back; nothing if it is none of ours.
+    /// Parses the position that a browser sends back. Returns `None` if it is invalid.
     pub fn parse(text: &str) -> Option<Position> {
         let (run, batch) = text.split_once('.')?;
         Some(Position { run: run.parse().ok()?, batch: batch.parse().ok()? })

@@ -115,8 +115,9 @@ impl Live {
         }
     }
 
-    /// The stream of one browser, as server-sent events: what changed since `last`, or everything if that is too long ago, and
-    /// from then on each change. A slow browser delays nobody, and is sent everything again if it falls behind.
+    /// The server-sent events for one browser: the changes since `last`, or all rows if that is too
+    /// old, and then each change. A slow browser does not delay others, and gets all rows again if
+    /// it falls behind.
     pub fn stream(&self, last: Option<&str>) -> impl Stream<Item = Bytes> + Send + use<> {
         let browser = Browser {
             live: self.clone(),

@@ -88,7 +88,7 @@ pub async fn ask_leader(live: Live, backend: Backend) {
     }
 }
 
-/// Why a call failed, for people.
+/// The message to show for a failed call.
 fn reason(status: &Status) -> &str {
     // What a daemon answers has no source.
     if std::error::Error::source(status).is_some() {

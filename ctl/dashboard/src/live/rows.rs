@@ -53,7 +53,7 @@ fn shortened(labels: &BTreeMap<String, String>) -> Labels<'_> {
     labels.iter().take(LABELS_MAX).map(|(key, value)| (key.as_str(), brief(value))).collect()
 }
 
-/// What all objects with a name have in common.
+/// The fields that all named objects have.
 #[derive(Serialize)]
 struct Head<'o> {
     name: &'o str,
@@ -74,7 +74,7 @@ fn head<'o>(annotations: Option<&'o Annotations>, meta: Option<&Meta>) -> Head<'
     }
 }
 
-/// A node. Its certificate's end stands for when it was last renewed, too.
+/// The row of a node. The expiry of its certificate also shows when that was last renewed.
 pub fn node(node: &Node, daemon: Option<String>) -> impl Serialize + '_ {
     #[derive(Serialize)]
     struct Row<'n> {
@@ -123,7 +123,8 @@ pub fn node(node: &Node, daemon: Option<String>) -> impl Serialize + '_ {
     }
 }
 
-/// A member of the raft group, as the leader sees it; nothing for other nodes. The store does not have this.
+/// The leader's view of a member of the raft group, which the store does not have. Returns `None`
+/// for other nodes.
 pub fn manager(node: &Node) -> Option<impl Serialize + '_> {
     #[derive(Serialize)]
     struct Row<'n> {
@@ -141,7 +142,7 @@ pub fn manager(node: &Node) -> Option<impl Serialize + '_> {
     })
 }
 
-/// When the first certificate of a PEM text ends; 0 if there is none.
+/// The expiry time of the first certificate in a PEM text, or 0 if there is none.
 fn until(pem: &[u8]) -> i64 {
     let parsed = skep_ca::certificate::Certificate::from_pem(pem).unwrap_or_default();
     parsed.first().map_or(0, |certificate| unix_ms(certificate.not_after))
@@ -262,7 +263,6 @@ pub fn task(task: &TaskSummary) -> impl Serialize + '_ {
     )
 }
 
-/// How a task counts in plots.
 pub fn phase(task: &TaskSummary) -> Phase {
     let state = task.state;
     if task.desired_state > TaskState::Complete as i32 || state > TaskState::Running as i32 {
@@ -276,7 +276,7 @@ pub fn phase(task: &TaskSummary) -> Phase {
     }
 }
 
-/// The failure of a task, for the timeline; nothing if it has not failed.
+/// The timeline entry of a failed task. Returns `None` if the task has not failed.
 pub fn failure(task: &TaskSummary) -> Option<(String, impl Serialize + '_)> {
     #[derive(Serialize)]
     struct Row<'t> {

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{machines::PairedNodes, restarts::Restarts};
 
-/// What a row is about. Pages know these names.
+/// The kind of a row. The pages use these names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
@@ -28,22 +28,22 @@ pub enum Kind {
     Usage,
     /// Networks that run out of addresses; one row.
     Shortage,
-    /// What `skep doctor` finds wrong; one row.
+    /// The findings of `skep doctor`, in one row.
     Finding,
     /// Numbers at a time, for plots.
     Sample,
-    /// What happened.
+    /// An entry of the timeline.
     Event,
     Task,
 }
 
-/// How a task counts in plots.
+/// The category of a task in plots.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
-    /// It has ended or is to end, or is no task.
+    /// The task has ended or is stopping, or the row is not a task.
     #[default]
     Ended,
-    /// It has no node yet.
+    /// The task has no node yet.
     Waiting,
     Starting,
     Running,

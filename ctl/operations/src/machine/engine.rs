@@ -1,4 +1,4 @@
-//! What the Docker Engine of this machine says of itself.
+//! Requests to the Docker Engine of this machine.
 
 use std::{error::Error, path::Path, time::Duration};
 
@@ -12,11 +12,10 @@ use tokio::{net::UnixStream, time::timeout};
 /// An answer is a few KiB; it grows with the engine's labels and plugins.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 
-/// What is read of `GET /info`.
+/// The fields of `GET /info` that the checks use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Engine {
-    /// Its part in a swarm.
     pub swarm: Swarm,
     /// How it sets up its firewall; engines before 28.2 do not say, and know iptables only.
     pub firewall_backend: Option<FirewallBackend>,
@@ -32,7 +31,7 @@ pub struct Swarm {
     pub control_available: bool,
 }
 
-/// How the engine sets up its firewall.
+/// The engine's firewall backend.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FirewallBackend {
@@ -61,7 +60,7 @@ pub async fn ask(socket: &Path, limit: Duration) -> Result<Engine, EngineError> 
     serde_json::from_slice(&body).map_err(EngineError::InvalidResponse)
 }
 
-/// Makes a request, and gives the body of the answer; the error says why there is none.
+/// Sends a request to the engine at `socket`, and returns the body of a successful response.
 pub async fn request(socket: &Path, method: Method, path: &str) -> Result<Bytes, EngineError> {
     let exchange = async {
         let stream = UnixStream::connect(socket).await?;

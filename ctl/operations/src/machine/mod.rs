@@ -16,14 +16,14 @@ use skep_proto::skep::GetStatusRequest;
 
 use self::engine::{Engine, EngineError};
 
-/// Where Docker Engines find each other.
+/// The port on which Docker Engines discover each other.
 const GOSSIP_PORT: u16 = 7946;
 /// The default port of managers.
 const DEFAULT_PORT: u16 = 2377;
 /// The port that is proposed where skepd's is taken.
 const OTHER_PORT: u16 = 2378;
-/// How long an engine may take where nobody said otherwise.
-const ENGINE_TIME_MAX: Duration = Duration::from_secs(5);
+/// Timeout of a request to the engine when there is no connection to take it from.
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The tables of TCP sockets that Linux has, for IPv4 and IPv6.
 const TCP_TABLES: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
 /// State of a socket that takes connections, in these tables.
@@ -58,8 +58,8 @@ impl Machine {
         &self.state_dir
     }
 
-    /// What stands in the way of a skepd on this machine. `connection` tells whether one is a manager here already; without
-    /// it none runs.
+    /// Checks whether skepd can run on this machine. `connection` is used to ask whether one is a
+    /// manager here already; `None` means that none runs.
     pub async fn findings(&self, connection: Option<&Connection>) -> Vec<Finding> {
         let state = self.look(connection).await;
         CHECKS.iter().flat_map(|check| check(&state)).collect()
@@ -76,7 +76,7 @@ impl Machine {
         // A stock manager is an engine; elsewhere there may be none.
         let is_stock = connection.is_some() && !skepd_listens;
         let has_engine = is_stock || self.docker_socket.exists();
-        let limit = connection.map_or(ENGINE_TIME_MAX, Connection::timeout);
+        let limit = connection.map_or(ENGINE_TIMEOUT, Connection::timeout);
         let engine = match has_engine {
             true => engine::ask(&self.docker_socket, limit).await.map(Some),
             false => Ok(None),
@@ -98,15 +98,15 @@ impl Machine {
 struct MachineState {
     /// The engine's socket.
     pub docker_socket: PathBuf,
-    /// Where skepd is to listen.
+    /// The listen address of skepd.
     pub listen: SocketAddr,
-    /// Where skepd is to keep its state.
+    /// The state folder of skepd.
     pub state_dir: PathBuf,
     /// A skepd is a manager here already, so its ports are its own.
     pub skepd_listens: bool,
-    /// What the engine says; nothing where there is none.
+    /// The engine's information, or `None` if the machine has no engine.
     pub engine: Result<Option<Engine>, EngineError>,
-    /// TCP ports that somebody listens on.
+    /// The TCP ports that are in use.
     pub listening: io::Result<BTreeSet<u16>>,
     /// Space for skepd's state.
     pub free_bytes: io::Result<u64>,
@@ -153,7 +153,8 @@ fn swarm_port(state: &MachineState) -> Vec<Finding> {
     ]
 }
 
-/// Engines join their gossip at the managers. An engine of the swarm on this machine has the port by right.
+/// Engines join the gossip network at the managers. The port may only be used by an engine of the
+/// swarm.
 fn gossip_port(state: &MachineState) -> Vec<Finding> {
     let engine_has_it =
         state.engine().is_some_and(|engine| engine.swarm.local_node_state == "active");
@@ -197,7 +198,7 @@ fn firewall(state: &MachineState) -> Vec<Finding> {
     ]
 }
 
-/// Ports that somebody listens on, at any address. Nothing is bound to find out.
+/// Returns the TCP ports that have a listener on any address, without binding a socket.
 fn listening() -> io::Result<BTreeSet<u16>> {
     let mut ports = BTreeSet::new();
     for path in TCP_TABLES {

@@ -15,7 +15,7 @@ use super::names::{Names, name};
 /// What a listing shows of the tasks that the managers know.
 #[derive(Debug, Default)]
 pub struct TaskFilter {
-    /// What the managers look for.
+    /// The filters that the managers apply.
     pub asked: Filters,
     /// Beginnings of names such as `web.1`, which are put together here.
     names: Vec<String>,

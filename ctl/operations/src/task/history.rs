@@ -9,7 +9,7 @@ use super::names::Names;
 /// A row for each task, by the ID of its service.
 pub struct History<Row>(HashMap<String, Vec<(Position, Row)>>);
 
-/// Where a task stands in its service: in the order of slots and nodes, the newest of each first.
+/// The sort key of a task within its service: by slot and node, and then the newest first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Position {
     slot: Slot,

@@ -58,27 +58,27 @@ pub struct Listing {
 pub async fn print(asked: Filters, listing: Listing, mut session: Session) -> Result<(), Failure> {
     let Session { connection, output } = &mut session;
     let filter = TaskFilter::new(connection, asked, &listing.filter).await?;
-    // Scripts get whole values; what is cut is for people.
-    let for_people = listing.options.format == Format::Table && !listing.options.quiet;
-    let cut = for_people && !listing.no_trunc;
+    // Only tables are truncated; scripts get whole values.
+    let is_table = listing.options.format == Format::Table && !listing.options.quiet;
+    let cut = is_table && !listing.no_trunc;
     let mut pages = brief_pages(connection, filter.asked.clone()).await?;
     let names = if listing.no_resolve { Names::default() } else { Names::all(connection).await? };
     let mut history = History::new();
     while let Some(page) = pages.try_next().await? {
         for task in page.into_iter().filter(|task| filter.admits(task, &names)) {
-            let row = row(&task, &names, for_people, cut);
+            let row = row(&task, &names, is_table, cut);
             history.add(task, row);
         }
     }
     let rows = history.sorted(&names, |row| {
-        if for_people {
+        if is_table {
             row.prefix(NAME_COLUMN, " \\_ ");
         }
     });
     output.list_texts(COLUMNS, rows.iter().map(Row::cells), &listing.options)
 }
 
-fn row(task: &Task, names: &Names, for_people: bool, cut: bool) -> Row<{ COLUMNS.len() }> {
+fn row(task: &Task, names: &Names, is_table: bool, cut: bool) -> Row<{ COLUMNS.len() }> {
     let image = match task.spec.as_ref().and_then(|s| s.runtime.as_ref()) {
         Some(Runtime::Container(container)) => container.image.as_str(),
         _ => "",
@@ -88,7 +88,7 @@ fn row(task: &Task, names: &Names, for_people: bool, cut: bool) -> Row<{ COLUMNS
     if let Some(since) = &status.timestamp {
         state = [state, time::ago(since)].join(" ");
     }
-    if let Some(planned) = TaskMove::planned(task).filter(|_| for_people) {
+    if let Some(planned) = TaskMove::planned(task).filter(|_| is_table) {
         state = format!("{state} (moved: {})", planned.reason);
     }
     let ports = status.port_status.as_ref().map(|s| s.ports.as_slice()).unwrap_or_default();

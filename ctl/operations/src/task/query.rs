@@ -22,7 +22,8 @@ pub async fn list(connection: &Connection, filters: Filters) -> Result<Vec<Task>
     list_raw(connection, filters).await.map_err(Failure::call("list tasks"))
 }
 
-/// As [`list`], in pages and with at least what a table shows. Stock and older managers, and those without a leader, give one page.
+/// Like [`list`], but in pages, and with at least the fields that a table shows. Stock and older
+/// managers, and those without a leader, return one page.
 pub(crate) async fn brief_pages(
     connection: &Connection,
     filters: Filters,
@@ -43,7 +44,7 @@ pub(crate) async fn brief_pages(
     }
 }
 
-/// As [`list`], for callers that go on when the daemon cannot answer.
+/// Like [`list`], but returns the status, for callers that continue when the call fails.
 pub async fn list_raw(connection: &Connection, filters: Filters) -> Result<Vec<Task>, Status> {
     let mut tasks = Vec::new();
     let mut left = filters.service_ids.clone();

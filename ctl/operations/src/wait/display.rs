@@ -1,5 +1,5 @@
-//! What a person sees while a service converges: on a terminal a few lines that are drawn over and over, elsewhere a line
-//! for each thing worth a line.
+//! Shows the progress of a converging service. On a terminal a few lines are redrawn; elsewhere
+//! each relevant change is printed as a line.
 
 use std::{collections::HashMap, io::Write as _, time::Duration};
 
@@ -37,7 +37,7 @@ enum Kind {
 }
 
 impl Display {
-    /// For this process's standard error.
+    /// Creates a display that writes to standard error.
     pub fn on_stderr(quiet: bool) -> Display {
         let kind = match (quiet, Stream::Err.is_terminal()) {
             (true, _) => Kind::Quiet,
@@ -72,7 +72,7 @@ impl Display {
 
     fn draw(&mut self, progress: &Progress, verify: Option<String>, now: Instant) {
         let mut out = Stream::Err;
-        // Nobody may be left to read it; the command goes on all the same.
+        // The command continues even if standard error is closed.
         let _ = match &mut self.kind {
             Kind::Quiet => Ok(()),
             Kind::Terminal { drawn } => {
@@ -111,7 +111,7 @@ impl Display {
     }
 }
 
-/// What is drawn on a terminal.
+/// The lines to draw on a terminal.
 fn screen(progress: &Progress, verify: Option<String>) -> Vec<String> {
     let mut lines = vec![progress.headline.clone()];
     if progress.slots.len() <= SLOTS_MAX {

@@ -1,7 +1,8 @@
 //! The state of a service, read once and then kept up to date by a watch.
 //!
-//! The watch is served by the manager at the socket, so a change of leader does not end it. When it ends anyway (the
-//! daemon was started again, or the client was too slow), it is opened anew and everything is read again.
+//! The manager at the socket serves the watch, so a change of leader does not end it. When it ends
+//! anyway (the daemon restarted, or the client was too slow), it is reopened and everything is read
+//! again.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -32,12 +33,12 @@ const AGAIN: Duration = Duration::from_millis(500);
 /// Timeout for a response: longer than an election and than the restart of a daemon.
 pub const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// What is known of a service.
+/// The last known state of a service.
 #[derive(Debug, Default)]
 struct ServiceState {
     /// The service; none when it was removed.
     service: Option<Service>,
-    /// Its tasks by id.
+    /// The service's tasks by ID.
     tasks: HashMap<String, Task>,
     /// How many tasks the managers want, where that follows from the nodes.
     desired: u64,
@@ -47,12 +48,12 @@ struct ServiceState {
 pub struct ServiceWatcher {
     connection: Connection,
     service_id: String,
-    /// Nothing is known until the first [`ServiceWatcher::changed`].
+    /// `None` until the first call of [`ServiceWatcher::changed`].
     state: Option<ServiceState>,
     nodes: HashMap<String, Node>,
     stream: Option<Streaming<WatchMessage>>,
     lost_at: Option<Instant>,
-    /// How many tasks are wanted may have changed.
+    /// Whether the desired number of tasks may have changed.
     recount: bool,
 }
 
@@ -101,7 +102,7 @@ impl ServiceWatcher {
             };
             self.stream = None;
             let lost_at = *self.lost_at.get_or_insert_with(Instant::now);
-            if !is_passing(&status) || lost_at.elapsed() > SILENCE_MAX {
+            if !is_transient(&status) || lost_at.elapsed() > SILENCE_MAX {
                 return Err(Failure::call("follow the service")(status));
             }
             sleep(AGAIN).await;
@@ -166,7 +167,7 @@ impl ServiceWatcher {
         let id = &self.service_id;
         let request =
             WatchRequest { entries: entries(id), resume_from: None, include_old_object: false };
-        // No deadline: the stream goes on for as long as it takes.
+        // The stream has no deadline.
         let mut stream = self.connection.watch().watch(request).await?.into_inner();
         // The first message is empty and says that the watch stands.
         let established = stream.message().await?;
@@ -246,9 +247,9 @@ fn is_older(one: &Option<Meta>, other: &Option<Meta>) -> bool {
     version(one) < version(other)
 }
 
-/// Whether the daemon may answer if asked again: there is no leader for a moment, it starts anew, or it had more to tell
-/// than the client took.
-pub fn is_passing(status: &Status) -> bool {
+/// Whether a retry may succeed: there is no leader, the daemon is restarting, or the client read
+/// too slowly.
+pub fn is_transient(status: &Status) -> bool {
     matches!(
         status.code(),
         Code::Unavailable

@@ -10,7 +10,7 @@ pub use skep_deployer::convergence::Operation;
 
 pub use self::{
     display::Display,
-    follow::{SILENCE_MAX, is_passing},
+    follow::{SILENCE_MAX, is_transient},
 };
 
 use std::time::Duration;

@@ -73,7 +73,7 @@ fn in_container(text: &str) -> Option<(&str, &str)> {
         .filter(|(task, _)| !task.is_empty() && !task.starts_with('.') && !task.contains('/'))
 }
 
-/// The name that a copy gets within a folder; `None` for a path that stands for contents.
+/// The name of the copy within a folder, or `None` if the path names the contents of a folder.
 fn own_name(path: &str) -> Option<&str> {
     path.trim_end_matches('/').rsplit('/').next().filter(|name| !["", ".", ".."].contains(name))
 }

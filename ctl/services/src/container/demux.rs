@@ -13,7 +13,7 @@ const LINE_BYTES_MAX: usize = 64 << 10;
 pub struct Demux {
     header: Vec<u8>,
     is_stderr: bool,
-    /// Of the current piece.
+    /// The number of bytes that the current frame still lacks.
     missing: usize,
 }
 
@@ -59,7 +59,7 @@ impl<'p> Prefixed<'p> {
         lines.into()
     }
 
-    /// What is left, as a line.
+    /// Returns the remaining bytes as a line.
     pub fn rest(&mut self) -> Bytes {
         let line = std::mem::take(&mut self.line);
         match line.is_empty() {

@@ -52,7 +52,7 @@ async fn find(connection: &Connection, given: &str) -> Result<Chosen, Failure> {
     Ok(Chosen { container: all.into_iter().next().unwrap_or_default(), count })
 }
 
-/// Such as `web.1 on node-2`.
+/// Describes a container for messages, such as `web.1 on node-2`.
 fn described(container: &TaskContainer) -> String {
     one_line(&format!("{} on {}", container.name, container.hostname))
 }

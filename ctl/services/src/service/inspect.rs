@@ -1,4 +1,4 @@
-//! `skep service inspect`: as JSON in Docker's shape, or for people.
+//! `skep service inspect`: prints JSON in Docker's format, or text.
 
 use std::collections::BTreeMap;
 

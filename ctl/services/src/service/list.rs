@@ -50,7 +50,7 @@ impl List {
         self.run_for(session, BTreeMap::new()).await
     }
 
-    /// As [`List::run`], for the services with these labels.
+    /// Like [`List::run`], but only for the services with these labels.
     pub(crate) async fn run_for(
         self,
         mut session: Session,

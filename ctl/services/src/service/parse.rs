@@ -55,7 +55,7 @@ impl Field {
         self.value.as_deref().map_or(Ok(true), boolean)
     }
 
-    /// As it was typed, for errors.
+    /// The field as it was typed, for error messages.
     pub fn text(&self) -> String {
         match &self.value {
             Some(value) => format!("{}={value}", self.key),

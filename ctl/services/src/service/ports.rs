@@ -22,7 +22,7 @@ pub fn parse(text: &str) -> Result<Published, InvalidValue> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PortKey {
     ports: Vec<(u32, Protocol)>,
-    /// None: in either mode.
+    /// `None` matches both modes.
     mode: Option<PublishMode>,
 }
 

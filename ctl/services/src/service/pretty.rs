@@ -1,4 +1,4 @@
-//! A service for people: what was asked for and how far it is, a line each, under Docker's headings.
+//! The text output of `service inspect`: the spec and the progress, under Docker's headings.
 
 use std::collections::BTreeMap;
 
@@ -210,7 +210,7 @@ fn published(page: &mut Page, port: &PortConfig) {
     page.value(2, "PublishMode", words::publish_mode(port.publish_mode()));
 }
 
-/// A duration in Go's way; nothing for none.
+/// Formats a duration as Go does. The text is empty if the duration is absent or zero.
 fn nonzero(duration: &Option<prost_types::Duration>) -> String {
     let duration = duration.and_then(|d| std::time::Duration::try_from(d).ok());
     duration.filter(|d| !d.is_zero()).map(duration_text).unwrap_or_default()

@@ -14,7 +14,7 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::{
     task,
-    wait::{SILENCE_MAX, WaitOptions, is_passing},
+    wait::{SILENCE_MAX, WaitOptions, is_transient},
 };
 use skep_input::duration::duration_text;
 use skep_proto::{
@@ -125,7 +125,7 @@ async fn ended(
                 run => return Ok(run),
             },
             Err(status)
-                if is_passing(&status)
+                if is_transient(&status)
                     && status.code() != Code::FailedPrecondition
                     && answered_at.elapsed() < SILENCE_MAX => {}
             Err(status) => return Err(Failure::call("follow the run")(status)),

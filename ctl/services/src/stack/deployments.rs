@@ -113,7 +113,7 @@ impl Follower {
         Ok(self.ask_leader().await?.is_some())
     }
 
-    /// The deployment after its next change, or after a moment.
+    /// Returns the deployment after its next change, or after a short timeout.
     pub async fn next(&mut self) -> Result<Deployment, Failure> {
         repeated(async || {
             if let Some(deployment) = self.ask_leader().await? {

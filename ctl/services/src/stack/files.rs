@@ -62,7 +62,7 @@ impl Files {
     }
 }
 
-/// What is wrong with a file.
+/// Converts the error of a Compose file.
 pub fn invalid(error: skep_stack::Error) -> Failure {
     Failure::Invalid(error.to_string())
 }

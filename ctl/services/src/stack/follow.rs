@@ -159,7 +159,7 @@ fn awaits_promotion(deployment: &Deployment) -> bool {
     underway.peek().is_some() && underway.all(|service| service.summary.ends_with(WAITING_MESSAGE))
 }
 
-/// The progress of a deployment lags a moment behind a promotion, so the services decide.
+/// The progress of a deployment lags behind a promotion, so this checks the services.
 async fn has_canaries(connection: &Connection, deployment: &Deployment) -> bool {
     for waiting in
         deployment.progress.iter().filter(|service| service.summary.ends_with(WAITING_MESSAGE))

@@ -30,8 +30,8 @@ use super::{
 /// Pause before the managers are asked again whether something is still used.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const FIRST_POLL_DELAY: Duration = Duration::from_millis(20);
-/// How long secrets, configs and networks may be used after their services were removed: the managers tell the tasks to stop in
-/// a moment.
+/// Time for which secrets, configs and networks may stay in use after their services were removed,
+/// because the tasks stop asynchronously.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Remove stacks: services, networks, secrets, configs and history

@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 
 use super::{daemon_state, unit};
 
-/// What was found, and what it was found from.
+/// The findings, and the reports that they are based on.
 #[derive(Debug, Default)]
 pub struct Diagnosis {
     /// The worst first.
@@ -41,7 +41,7 @@ impl Diagnosis {
             Ok::<_, Failure>((connection, status.into_inner()))
         };
         let mut diagnosis = match asked.await {
-            Ok((connection, status)) => of_daemon(&connection, status, request).await,
+            Ok((connection, status)) => diagnose_daemon(&connection, status, request).await,
             Err(failure) if target.socket().is_err() => {
                 let advice = "Check the address and the token, or run skep doctor on a manager.";
                 Diagnosis {
@@ -61,7 +61,7 @@ impl Diagnosis {
     }
 }
 
-async fn of_daemon(
+async fn diagnose_daemon(
     connection: &Connection,
     status: GetStatusResponse,
     request: DiagnoseRequest,

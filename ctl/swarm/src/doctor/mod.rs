@@ -42,7 +42,7 @@ impl Doctor {
     }
 }
 
-/// What the severities are called here.
+/// The word for a severity in the output of `skep doctor`.
 pub(crate) fn severity_word(severity: Severity) -> &'static str {
     match severity {
         Severity::Problem => "problem",

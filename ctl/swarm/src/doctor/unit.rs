@@ -16,10 +16,10 @@ pub fn finding() -> Option<Finding> {
         .args([ANSWER_SECONDS_MAX, "systemctl", "show", "skepd.service", properties])
         .output()
         .ok()?;
-    of_properties(&String::from_utf8_lossy(&answer.stdout))
+    check_properties(&String::from_utf8_lossy(&answer.stdout))
 }
 
-fn of_properties(text: &str) -> Option<Finding> {
+fn check_properties(text: &str) -> Option<Finding> {
     let values: BTreeMap<&str, &str> =
         text.lines().filter_map(|line| line.trim().split_once('=')).collect();
     let value = |name: &str| values.get(name).copied().unwrap_or_default();
@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn the_state_of_the_unit_is_read() {
-        let shown = |text: &str| of_properties(text).map(|finding| finding.what);
+        let shown = |text: &str| check_properties(text).map(|finding| finding.what);
         assert_eq!(shown(""), None);
         assert_eq!(shown("LoadState=not-found\nActiveState=inactive\n"), None);
         let failed = "LoadState=loaded\nActiveState=failed\nSubState=failed\nResult=exit-code\nExecMainStatus=1\n";
@@ -72,7 +72,7 @@ mod tests {
             shown(failed).as_deref(),
             Some("the systemd unit skepd has failed (exit-code, exit code 1)")
         );
-        let stopped = of_properties("LoadState=loaded\nActiveState=inactive\n").unwrap();
+        let stopped = check_properties("LoadState=loaded\nActiveState=inactive\n").unwrap();
         assert_eq!(stopped.commands, ["systemctl enable --now skepd"]);
         let starting = "LoadState=loaded\nActiveState=activating\nSubState=auto-restart\n";
         assert_eq!(

@@ -60,7 +60,7 @@ impl AddressOptions {
         Ok(configs)
     }
 
-    /// Which subnet it lies in.
+    /// Returns the index of the subnet that contains `value`.
     fn place(
         &self,
         lies_in: impl Fn(&IpNet) -> bool,

@@ -1,4 +1,4 @@
-//! `skep network inspect`: as JSON in Docker's shape with how much is in use, or for people.
+//! `skep network inspect`: prints JSON in Docker's format with the address usage, or text.
 
 use std::collections::BTreeMap;
 

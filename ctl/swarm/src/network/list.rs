@@ -31,7 +31,7 @@ pub struct List {
 
 /// Filters that are applied here, not by the managers. Values of one key are alternatives.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Own {
+struct LocalFilters {
     drivers: Vec<String>,
     scopes: Vec<String>,
     builtin: BTreeSet<bool>,
@@ -41,7 +41,7 @@ struct Own {
 impl List {
     /// Prints a row for each network.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let (own, others) = own_filters(&self.filter)?;
+        let (own, others) = local_filters(&self.filter)?;
         let selection = stored::selection(&others).map_err(|_| unknown(&others))?;
         let networks = Network::list(&session.connection, selection).await;
         let mut networks = networks.map_err(Failure::call("list networks"))?;
@@ -70,10 +70,10 @@ impl List {
     }
 }
 
-impl Own {
+impl LocalFilters {
     fn admits(&self, network: &Network) -> bool {
-        let one_of = |wishes: &[String], own: &str| {
-            wishes.is_empty() || wishes.iter().any(|wish| wish == own)
+        let one_of = |wanted: &[String], own: &str| {
+            wanted.is_empty() || wanted.iter().any(|value| value == own)
         };
         one_of(&self.drivers, network_driver(network))
             && one_of(&self.scopes, "swarm")
@@ -82,8 +82,8 @@ impl Own {
 }
 
 /// The filters that are applied here, and the others.
-fn own_filters(filters: &[String]) -> Result<(Own, Vec<String>), Failure> {
-    let (mut own, mut others) = (Own::default(), Vec::new());
+fn local_filters(filters: &[String]) -> Result<(LocalFilters, Vec<String>), Failure> {
+    let (mut own, mut others) = (LocalFilters::default(), Vec::new());
     for filter in filters {
         let one_of = |choices: &str| Failure::Usage(format!("--filter {filter}: write {choices}"));
         match filter.split_once('=') {
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn filters_are_told_apart() {
         let filters = |texts: &[&str]| {
-            own_filters(&texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>())
+            local_filters(&texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>())
         };
         let (own, others) =
             filters(&["driver=overlay", "name=a", "type=custom", "scope=swarm"]).unwrap();

@@ -73,7 +73,8 @@ impl Removal {
 }
 
 impl Removal {
-    /// Asks before published ports lose the network that they come in by. A script without input goes on: it always has.
+    /// Asks for confirmation before the ingress network is removed. Without input it continues,
+    /// because scripts rely on that.
     async fn confirm(&self, session: &Session) -> Result<(), Failure> {
         for name in &self.remove.names {
             // What cannot be found is reported when it is to be removed.

@@ -1,4 +1,4 @@
-//! A network for people, a line each.
+//! The text output of `network inspect`.
 
 use skep_ctl_base::{
     objects::Stored as _,

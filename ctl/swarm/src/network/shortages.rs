@@ -5,12 +5,12 @@ use std::time::Duration;
 use skep_ctl_base::{connect::Connection, errors::one_line};
 use skep_proto::skep::{NetworkShortagesRequest, NetworkShortagesResponse};
 
-/// The time that the leader has. The answer is only an addition to others.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
+/// The answer only adds details to other output, so the timeout is short.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The shortages; none if the leader cannot tell, as a stock one, or does not answer.
 pub async fn ask(connection: &Connection) -> NetworkShortagesResponse {
-    let limit = ANSWER_TIME_MAX.min(connection.timeout());
+    let limit = ANSWER_TIMEOUT.min(connection.timeout());
     let request = connection.request_within(NetworkShortagesRequest {}, limit);
     let reply = connection.networks().shortages(request).await;
     reply.map(tonic::Response::into_inner).unwrap_or_default()

@@ -1,4 +1,4 @@
-//! What the managers say of how networks are used.
+//! Asks the managers how networks are used.
 
 use std::collections::{BTreeMap, BTreeSet};
 

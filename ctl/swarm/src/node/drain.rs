@@ -22,7 +22,7 @@ use skep_proto::{
 };
 use tokio::time::Instant;
 
-use super::left_behind::{LeavingTask, leaving_tasks, warn_of_data};
+use super::left_behind::{LeavingTask, leaving_tasks, warn_about_data};
 
 const COLUMNS: &[Column] =
     &[column("Task", "TASK"), column("Node", "NODE"), column("Data", "DATA LEFT BEHIND")];
@@ -87,7 +87,7 @@ impl Drain {
             };
             return session.output.table(COLUMNS, leaving.iter().map(row));
         }
-        warn_of_data(&leaving);
+        warn_about_data(&leaving);
         let node_ids: Vec<String> = nodes.iter().map(|node| node.id.clone()).collect();
         let at_deadline = match self.at_deadline {
             Some(AtDeadline::Activate) => DeadlineAction::Activate,

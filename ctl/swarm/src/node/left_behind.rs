@@ -69,7 +69,7 @@ async fn sticky_services(connection: &Connection) -> Result<HashSet<String>, Fai
 }
 
 /// Warns of each task that leaves data behind, or is down until its node is active again.
-pub fn warn_of_data(tasks: &[LeavingTask]) {
+pub fn warn_about_data(tasks: &[LeavingTask]) {
     for LeavingTask { name, node, data, is_sticky } in tasks {
         let text = match (is_sticky, data.join(" and ").as_str()) {
             (true, _) => format!(

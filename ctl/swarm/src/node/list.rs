@@ -71,7 +71,7 @@ impl List {
         if self.options.format == Format::Table && !self.options.quiet {
             let learners = learners(connection, &nodes).await;
             for (row, node) in rows.iter_mut().zip(&nodes) {
-                for_people(
+                format_for_table(
                     row,
                     if learners.contains(&node.id) { "Learner" } else { pending(node) },
                 );
@@ -143,7 +143,7 @@ fn row(node: &Node, own: bool, cluster: Option<&Cluster>) -> Value {
 }
 
 /// Marks the node that answers, and says beside what a node is what it lacks, and what it is to become.
-fn for_people(row: &mut Value, pending: &str) {
+fn format_for_table(row: &mut Value, pending: &str) {
     if row["Self"] == true {
         row["ID"] = format!("{} *", fields::plain(&row["ID"])).into();
     }
@@ -251,7 +251,7 @@ mod tests {
             let mut row = row(&node, false, None);
             row["Drain"] = "".into();
             assert_eq!(row["ManagerStatus"], status, "programs read on what they read before");
-            for_people(&mut row, pending(&node));
+            format_for_table(&mut row, pending(&node));
             assert_eq!(row["ManagerStatus"], shown);
         }
     }

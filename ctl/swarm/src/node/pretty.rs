@@ -1,4 +1,4 @@
-//! A node for people, a line each, under Docker's headings.
+//! The text output of `node inspect`, under Docker's headings.
 
 use std::collections::BTreeMap;
 

@@ -14,7 +14,7 @@ use skep_ctl_base::{
 use skep_ctl_operations::cluster::update_node;
 use skep_proto::swarmkit::{NodeRole, NodeSpec, node_spec};
 
-use super::left_behind::{leaving_tasks, warn_of_data};
+use super::left_behind::{leaving_tasks, warn_about_data};
 use crate::swarm::Availability;
 
 /// Update the availability, role or labels of a node
@@ -86,7 +86,9 @@ impl Update {
             return Err(Failure::Invalid(text));
         }
         if self.availability == Some(Availability::Drain) {
-            warn_of_data(&leaving_tasks(&session.connection, std::slice::from_ref(&node)).await?);
+            warn_about_data(
+                &leaving_tasks(&session.connection, std::slice::from_ref(&node)).await?,
+            );
         }
         let added = pairs(&self.label_add);
         update_node(&session.connection, node, |spec| {

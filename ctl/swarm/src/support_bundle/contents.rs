@@ -9,7 +9,7 @@ use super::archive::TextFile;
 /// The size of one file. More objects are counted, and left out.
 const FILE_BYTES_MAX: usize = 16 << 20;
 
-/// What goes into the archive.
+/// The files of the archive.
 #[derive(Debug, Default)]
 pub struct Contents {
     files: Vec<TextFile>,

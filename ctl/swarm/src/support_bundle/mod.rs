@@ -1,7 +1,8 @@
-//! `skep support-bundle`: everything that somebody needs who was not there, readable without the swarm.
+//! `skep support-bundle`: collects what is needed to debug a swarm without access to it.
 //!
-//! `objects`, `managers` and `events` collect; `redact` removes secrets from objects, and `scrub` removes the same secrets
-//! from all other texts. Whatever cannot be collected is named in the index.
+//! `objects`, `managers` and `events` collect; `redact` removes secrets from objects, and `scrub`
+//! removes the same secrets from all other texts. Whatever cannot be collected is named in the
+//! index.
 
 mod archive;
 mod contents;

@@ -1,7 +1,8 @@
-//! Objects without what may be secret.
+//! Removes possible secrets from objects.
 //!
-//! A text or a list of texts stays only if its field is listed here, so a field that is added one day is removed. What was
-//! removed is remembered: the same text may stand in a log line or in the error of a task.
+//! A text or a list of texts stays only if its field is listed here, so new fields are removed by
+//! default. Removed texts are remembered, because they may also appear in a log line or in the
+//! error of a task.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,7 @@ use prost::Message;
 use prost_reflect::{DynamicMessage, FieldDescriptor, MapKey, ReflectMessage as _, Value};
 use skep_ctl_base::message_json::dynamic;
 
-/// What stands in place of a removed text.
+/// The placeholder for a removed text.
 pub const REMOVED: &str = "<removed>";
 
 const PACKAGE: &str = "docker.swarmkit.v1.";
@@ -65,14 +66,13 @@ const SHOWN_KEYS: &[&str] =
 pub struct Redactor {
     /// Whether the values of environment variables stay.
     with_environment: bool,
-    /// What was removed.
+    /// The texts that were removed.
     pub removed: BTreeSet<String>,
     /// What was shown: a text that is public in one place is no secret in another.
     pub shown: BTreeSet<String>,
 }
 
 impl Redactor {
-    /// Without anything removed yet.
     pub fn new(with_environment: bool) -> Redactor {
         Redactor { with_environment, ..Redactor::default() }
     }
@@ -80,7 +80,7 @@ impl Redactor {
     /// The object without its secrets. `kind` is the name of its message.
     pub fn object<M: Message + Default>(&mut self, kind: &str, object: &M) -> M {
         let mut message = dynamic(&format!("{PACKAGE}{kind}"), object);
-        // Labels of nodes are there for placement, which nobody can follow without them.
+        // Node labels are kept, because they are needed to understand placement.
         self.message(&mut message, kind == "Node");
         M::decode(&*message.encode_to_vec()).expect("only texts have changed")
     }

@@ -14,7 +14,7 @@ use skep_proto::swarmkit::{
     CaConfig, Cluster, ExternalCa, KeyRotation, ListNodesRequest, Node, external_ca::CaProtocol,
 };
 
-/// How often the rotation is looked at.
+/// Interval at which the progress of a rotation is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Show or rotate the root certificate
@@ -101,8 +101,8 @@ impl Ca {
         })
     }
 
-    /// Waits until no rotation is going on, and says on the standard error how far it is: a node is done when its
-    /// certificate comes from another key than it did `before`.
+    /// Waits until the rotation has ended, and prints its progress to standard error. A node is
+    /// done when its certificate is signed by another key than `before`.
     async fn converged(
         &self,
         connection: &Connection,
@@ -128,7 +128,7 @@ impl Ca {
     }
 }
 
-/// What a rotation is to change.
+/// The changes that a rotation makes.
 struct Change {
     certificate: Option<Bytes>,
     key: Option<Bytes>,

@@ -77,8 +77,8 @@ impl Init {
         let unlock_key = Zeroizing::new(reply.unlock_key);
 
         let status = connection.status().await?;
-        membership::warn_of_engine(&status);
-        membership::warn_of_addresses(&status, has_data_path_addr);
+        membership::warn_about_engine(&status);
+        membership::warn_about_addresses(&status, has_data_path_addr);
 
         output.line(format!(
             "Swarm initialized: current node ({}) is now a manager.\n\n\

@@ -48,8 +48,8 @@ impl Join {
         let reply = connection.daemon().join(membership::request(connection, request)).await;
         let reply = reply.map_err(Failure::call("join the swarm"))?.into_inner();
         let status = connection.status().await?;
-        membership::warn_of_engine(&status);
-        membership::warn_of_addresses(&status, has_data_path_addr);
+        membership::warn_about_engine(&status);
+        membership::warn_about_addresses(&status, has_data_path_addr);
         let role = reply.role.strip_prefix("swarm-").unwrap_or(&reply.role);
         session.output.line(format!("This node joined a swarm as a {role}."))
     }

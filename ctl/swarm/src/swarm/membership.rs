@@ -15,14 +15,14 @@ pub fn request<T>(connection: &Connection, message: T) -> Request<T> {
 }
 
 /// Warns if the engine has not followed the daemon.
-pub fn warn_of_engine(status: &GetStatusResponse) {
+pub fn warn_about_engine(status: &GetStatusResponse) {
     if !status.engine_problem.is_empty() {
         eprintln!("Warning: {}", one_line(&status.engine_problem));
     }
 }
 
 /// Warns of addresses that were given and probably do not work.
-pub fn warn_of_addresses(status: &GetStatusResponse, has_data_path_addr: bool) {
+pub fn warn_about_addresses(status: &GetStatusResponse, has_data_path_addr: bool) {
     if has_data_path_addr && status.engine_socket.is_empty() {
         eprintln!("Warning: --data-path-addr has no effect, because skepd has no Docker Engine");
     }

@@ -40,7 +40,7 @@ pub enum Availability {
 }
 
 impl Availability {
-    /// The word that stands for it.
+    /// The value as it is written on the command line.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Availability::Active => "active",

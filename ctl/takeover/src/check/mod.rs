@@ -1,7 +1,7 @@
 //! `skep takeover check`: what would stop or break when Skep takes a swarm over.
 //!
-//! [`Inventory`] and [`Machine`] are read first; each check is then a pure function of one of them, and looks at each object
-//! once. What a takeover does between two looks is none of these files' business.
+//! [`Inventory`] and [`Machine`] are read first. Each check is then a pure function of one of them,
+//! and visits each object once.
 
 mod certificates;
 mod clocks;
@@ -32,7 +32,7 @@ use skep_proto::skep::{DaemonState, GetStatusRequest};
 
 use crate::inventory::Inventory;
 
-/// What is looked at in the swarm.
+/// The checks of the swarm.
 const SWARM_CHECKS: &[fn(&Inventory) -> Vec<Finding>] = &[
     constraints::managers_only,
     constraints::workers_only,
@@ -56,7 +56,7 @@ const SWARM_CHECKS: &[fn(&Inventory) -> Vec<Finding>] = &[
     services::updates,
 ];
 
-/// Where a stock manager answers.
+/// The control socket of a stock manager.
 pub const SWARM_SOCKET: &str = "/var/run/docker/swarm/control.sock";
 
 /// Check a swarm for problems before a takeover
@@ -104,8 +104,7 @@ impl Check {
     }
 }
 
-/// What stands in the way of a takeover of the swarm that this manager belongs to. [`Machine::findings`] says the same of
-/// the machine.
+/// Checks whether this manager's swarm can be taken over. [`Machine::findings`] checks the machine.
 pub async fn findings(connection: &Connection) -> Result<Vec<Finding>, Failure> {
     let inventory = Inventory::gather(connection).await?;
     Ok(SWARM_CHECKS.iter().flat_map(|check| check(&inventory)).collect())
@@ -120,7 +119,7 @@ async fn skep_manager(socket: &Path, timeout: Duration) -> Option<Connection> {
     is_manager.then_some(connection)
 }
 
-/// What a finding means for a takeover.
+/// The word for a severity in the output of a takeover.
 pub fn severity_word(severity: Severity) -> &'static str {
     match severity {
         Severity::Problem => "blocks",

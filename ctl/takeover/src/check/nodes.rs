@@ -1,4 +1,5 @@
-//! The nodes: those that miss the takeover, and engines that nobody has tried with Skep.
+//! Checks of the nodes: those that would miss the takeover, and engine versions that are untested
+//! with Skep.
 
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
@@ -17,8 +18,8 @@ fn names(nodes: &[&Node]) -> String {
     shortened(&names)
 }
 
-/// A node learns where the managers are while it is in session. One that comes back when all that it knows are demoted finds
-/// nobody.
+/// A node learns the managers' addresses during its session. If it returns after all managers that
+/// it knows were demoted, it cannot reconnect.
 pub fn down(inventory: &Inventory) -> Vec<Finding> {
     let is_down = |node: &&Node| {
         node.status.as_ref().is_none_or(|status| status.state() != State::Ready)
@@ -75,7 +76,7 @@ pub fn engine_versions(inventory: &Inventory) -> Vec<Finding> {
     old.into_iter().chain(unknown).collect()
 }
 
-/// Of `20.10.24+dfsg1`: 20 and 10.
+/// Parses the major and minor version: `20.10.24+dfsg1` gives 20 and 10.
 fn version(text: &str) -> Option<(u32, u32)> {
     let mut numbers = text.split('.').map(|number| number.parse().ok());
     Some((numbers.next()??, numbers.next()??))

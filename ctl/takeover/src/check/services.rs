@@ -9,7 +9,7 @@ use skep_proto::swarmkit::{Service, update_status::UpdateState};
 
 use crate::inventory::Inventory;
 
-/// An update goes on under another leader, but what it has seen of failures so far may be lost with a stock one.
+/// An update continues under another leader, but a stock leader's count of failures may be lost.
 pub fn updates(inventory: &Inventory) -> Vec<Finding> {
     let is_changing = |service: &&Service| {
         let state = service.update_status.as_ref().map(|status| status.state());

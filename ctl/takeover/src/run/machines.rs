@@ -106,7 +106,7 @@ fn daemon_obstacle(
     })
 }
 
-/// Which services would suffer on a stock manager without a Skep manager.
+/// Describes the services that would break if a stock manager without a Skep manager were demoted.
 fn service_obstacle(inventory: &Inventory, allow_socket_loss: bool) -> Option<String> {
     let for_managers = constrained(inventory, NodeRole::Manager);
     let has_paired_manager = inventory.nodes.iter().any(is_managers_engine);

@@ -48,7 +48,7 @@ pub struct Options {
     pub record: Option<PathBuf>,
 }
 
-/// How far a run goes.
+/// The limits at which a run stops.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Bounds {
     /// No change that belongs to an earlier phase.
@@ -72,16 +72,16 @@ pub struct Runner {
     told: BTreeSet<String>,
 }
 
-/// What the command line says of the goal.
+/// The goal as it was given on the command line.
 #[derive(Clone, Debug, Default)]
 pub struct Wanted {
     pub direction: Direction,
     pub managers: Option<usize>,
     /// Nodes that an undo makes managers, as the operator names them.
     pub back_to: Vec<String>,
-    /// What is now is the new baseline.
+    /// Whether the current state becomes the new baseline.
     pub accept_changes: bool,
-    /// A paused run goes on.
+    /// Whether a paused run continues.
     pub resume: bool,
     /// The swarm is backed up before the first change.
     pub backup: bool,
@@ -109,7 +109,7 @@ impl Runner {
         Runner { session, options, bounds, join_options, wanted, performed, progress_timeout, told }
     }
 
-    /// Goes on until the goal, a bound or a reason to stop.
+    /// Runs until the goal or a limit is reached, or there is a reason to stop.
     pub async fn run(mut self) -> Result<(), Failure> {
         let view = self.look().await?;
         self.join_options.use_own_engine(&self.session.connection).await?;
@@ -165,7 +165,7 @@ impl Runner {
         }
     }
 
-    /// Waits a moment if the machines are not prepared for the step. Returns whether it did.
+    /// Waits briefly if the machines are not ready for the step. Returns whether it waited.
     async fn must_wait_before(&mut self, step: &Step, view: &SwarmView) -> Result<bool, Failure> {
         let is_allowed = self.bounds.last.is_none_or(|last| step.phase() <= last);
         let is_takeover = self.wanted.direction == Direction::Takeover;
@@ -183,7 +183,7 @@ impl Runner {
                 self.progress_timeout.wait(&obstacle, true)?;
                 sleep(POLL_INTERVAL).await;
             }
-            Err(failure) => self.trouble(&failure).await?,
+            Err(failure) => self.handle_failure(&failure).await?,
         }
         Ok(true)
     }
@@ -193,12 +193,12 @@ impl Runner {
         loop {
             match observe(&self.session.connection).await {
                 Ok(view) => return Ok(view),
-                Err(failure) => self.trouble(&failure).await?,
+                Err(failure) => self.handle_failure(&failure).await?,
             }
         }
     }
 
-    async fn trouble(&mut self, failure: &Failure) -> Result<(), Failure> {
+    async fn handle_failure(&mut self, failure: &Failure) -> Result<(), Failure> {
         self.progress_timeout.wait(&format!("{failure}; retrying"), false)?;
         sleep(POLL_INTERVAL).await;
         Ok(())
@@ -243,7 +243,7 @@ impl Runner {
         let now = match SwarmState::take(&self.session.connection).await {
             Ok(now) => now,
             Err(failure) => {
-                self.trouble(&failure).await?;
+                self.handle_failure(&failure).await?;
                 return Ok(false);
             }
         };
@@ -326,12 +326,12 @@ impl Runner {
         }
         match act::perform(step, &self.session.connection).await {
             Ok(()) => sleep(POLL_INTERVAL).await,
-            Err(failure) => self.trouble(&failure).await?,
+            Err(failure) => self.handle_failure(&failure).await?,
         }
         Ok(())
     }
 
-    /// Says what comes next, and goes on only if the operator agrees.
+    /// Prints the next step, and continues only if the operator agrees.
     fn announce(&mut self, step: &Step, view: &SwarmView) -> Result<(), Failure> {
         if let Some(caution) = describe::caution(step, view, self.wanted.direction) {
             self.session.output.line(caution)?;
@@ -356,9 +356,9 @@ impl Runner {
         view: &SwarmView,
     ) -> Result<(), Failure> {
         // Once: the number of managers changes while they are waited for.
-        let is_for_people =
+        let needs_operator =
             matches!(condition, WaitCondition::OwnPromotion | WaitCondition::Managers { .. });
-        if !is_for_people || !self.told.insert("what to type".into()) {
+        if !needs_operator || !self.told.insert("what to type".into()) {
             return Ok(());
         }
         let Session { connection, output } = &mut self.session;
@@ -419,11 +419,11 @@ pub fn plan_lines(view: SwarmView, goal: Goal) -> Vec<String> {
     let steps = forecast(view.clone(), goal);
     let mut lines = Vec::new();
     for step in &steps {
-        let is_wait_for_people = matches!(
+        let waits_for_operator = matches!(
             step,
             Step::Await(WaitCondition::Managers { .. } | WaitCondition::OwnPromotion)
         );
-        if step.changes() || is_wait_for_people {
+        if step.changes() || waits_for_operator {
             lines.push(describe::action(step, &view));
         }
     }

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::plan::Direction;
 
-/// How to go on after a stop, and how to go back.
+/// The commands that resume or revert a stopped run.
 pub fn next_commands(direction: Direction) -> &'static str {
     match direction {
         Direction::Takeover => {
@@ -19,7 +19,7 @@ pub fn next_commands(direction: Direction) -> &'static str {
     }
 }
 
-/// How long is waited without any progress.
+/// Limits the time that a run waits without progress.
 pub struct ProgressTimeout {
     limit: Duration,
     direction: Direction,

@@ -31,7 +31,8 @@ use crate::{
 };
 
 impl Runner {
-    /// Makes this daemon a manager of the swarm, if it is none. Says whether the run goes on.
+    /// Makes this daemon a manager of the swarm, unless it is one. Returns whether the run
+    /// continues.
     pub(super) async fn enter(&mut self) -> Result<bool, Failure> {
         loop {
             let view = self.look().await?;
@@ -55,7 +56,8 @@ impl Runner {
         }
     }
 
-    /// Joins the swarm, after the checks if a stock manager can be asked. Says whether the run goes on.
+    /// Joins the swarm, after the checks if a stock manager is reachable. Returns whether the run
+    /// continues.
     async fn join(&mut self, view: &SwarmView) -> Result<bool, Failure> {
         if !self.join_options.is_known() {
             return Err(Failure::Usage(
@@ -73,19 +75,19 @@ impl Runner {
         match self.join_options.join(&self.session.connection).await {
             Ok(()) => self.progress_timeout.progress(),
             Err(Failure::Call { status, .. }) if !is_refusal(status.code()) => {
-                self.trouble(&Failure::call("join the swarm")(*status)).await?;
+                self.handle_failure(&Failure::call("join the swarm")(*status)).await?;
             }
             Err(failure) => return Err(failure),
         }
         Ok(true)
     }
 
-    /// Runs the checks. Says whether the run goes on.
+    /// Runs the checks. Returns whether the run continues.
     pub(super) async fn check(&mut self, manager: &Connection) -> Result<bool, Failure> {
         let mut found = loop {
             match findings(manager).await {
                 Ok(found) => break found,
-                Err(failure) => self.trouble(&failure).await?,
+                Err(failure) => self.handle_failure(&failure).await?,
             }
         };
         found.extend(socket_mounts::obstacles(&self.session.connection).await);
@@ -110,7 +112,7 @@ impl Runner {
         let inventory = loop {
             match Inventory::gather(&self.session.connection).await {
                 Ok(inventory) => break inventory,
-                Err(failure) => self.trouble(&failure).await?,
+                Err(failure) => self.handle_failure(&failure).await?,
             }
         };
         for lost in lost_features(&inventory.cluster, &inventory.services) {
@@ -140,7 +142,7 @@ impl Runner {
             };
             match found.await {
                 Ok(found) => break found,
-                Err(failure) => self.trouble(&failure).await?,
+                Err(failure) => self.handle_failure(&failure).await?,
             }
         };
         if let Some(conflict) = conflict {
@@ -165,7 +167,7 @@ impl Runner {
         Err(Failure::Blocked { count: moved.len() })
     }
 
-    /// Claims the record, and begins it if there is none.
+    /// Locks the record, and creates it if there is none.
     pub(super) async fn open_log(&mut self) -> Result<Log, Failure> {
         let view = self.look().await?;
         let file = RecordFile::locate(self.options.record.as_deref(), &view.cluster)?;
@@ -204,7 +206,7 @@ impl Runner {
             let view = self.look().await?;
             match self.record(file.read()?, &view).await {
                 Ok(record) => return file.update(|| record.clone(), |kept| *kept = record.clone()),
-                Err(failure @ Failure::Call { .. }) => self.trouble(&failure).await?,
+                Err(failure @ Failure::Call { .. }) => self.handle_failure(&failure).await?,
                 Err(failure) => return Err(failure),
             }
         }
@@ -237,7 +239,7 @@ impl Runner {
         Ok(record)
     }
 
-    /// What is to be reached.
+    /// Determines the goal of the run.
     pub(super) async fn goal(
         &self,
         record: Option<&Record>,

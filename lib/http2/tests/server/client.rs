@@ -1,4 +1,4 @@
-//! Calls of a real client. Time is virtual, so a timeout means that nothing can go on.
+//! Calls of a real client. Time is virtual, so a timeout means a deadlock.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! Linux capabilities to add to or drop from the defaults of the engine.
 
-/// Stands for all capabilities.
+/// The name that means all capabilities.
 const ALL: &str = "ALL";
 /// Forgets what the service added or dropped before.
 const RESET: &str = "RESET";

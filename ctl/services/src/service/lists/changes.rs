@@ -16,7 +16,7 @@ use super::{
 };
 use crate::service::{options::container_of, ports::PortKey};
 
-/// What is to change, list by list.
+/// The changes to each list of a spec.
 #[derive(Debug, Default)]
 pub struct ListChanges {
     pub cap_add: Vec<String>,
@@ -43,7 +43,7 @@ pub struct ListChanges {
     pub credential_config: Option<String>,
 }
 
-/// What the names of secrets, configs and networks stand for.
+/// The secrets, configs and networks that the options name.
 #[derive(Debug, Default)]
 pub struct Resolved {
     pub secrets: references::Objects,
@@ -58,7 +58,7 @@ impl ListChanges {
         let configs = self.config.add.iter().map(|given| &given.source);
         let configs = configs.chain(&self.credential_config);
         let networks = self.network.add.iter().map(|given| &given.target);
-        references::warn_of_modes(self.secret.add.iter().chain(&self.config.add));
+        references::warn_about_modes(self.secret.add.iter().chain(&self.config.add));
         Ok(Resolved {
             secrets: look_up::<Secret>(connection, secrets, &self.secret.remove).await?,
             configs: look_up::<Config>(connection, configs, &self.config.remove).await?,

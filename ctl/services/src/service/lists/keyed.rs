@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_long_list_takes_no_longer_for_each_value() {
-        // With a look at all that is there for each value, this would take very long.
+        // This would time out if each value were compared with all others.
         let add: Vec<String> = (0..200_000).map(|number| format!("V{number}=1")).collect();
         let mut env = Vec::new();
         Change::adding(add.clone()).apply(&mut env, |e| key_of_pair(e));

@@ -86,7 +86,7 @@ pub struct CreateLists {
 }
 
 impl CreateLists {
-    /// What was given, with what files say.
+    /// The changes that the options ask for, including the contents of the files that they name.
     pub(crate) fn lists(&self) -> Result<ListChanges, Failure> {
         // What is named on the command line replaces what a file says.
         let mut env = env::in_files(&self.env_file)?;

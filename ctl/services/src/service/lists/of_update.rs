@@ -135,7 +135,7 @@ pub struct UpdateLists {
 }
 
 impl UpdateLists {
-    /// What was given.
+    /// The changes that the options ask for.
     pub(crate) fn lists(&self) -> ListChanges {
         macro_rules! change {
             ($add:ident, $remove:ident) => {

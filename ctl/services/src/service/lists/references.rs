@@ -248,7 +248,7 @@ pub fn credentials(
 }
 
 /// Says on the standard error which modes other programs read as another number.
-pub fn warn_of_modes<'g>(all: impl Iterator<Item = &'g FileReference>) {
+pub fn warn_about_modes<'g>(all: impl Iterator<Item = &'g FileReference>) {
     for (given, mode) in all.filter_map(|g| Some((g, g.ambiguous_mode.as_ref()?))) {
         eprintln!(
             "Warning: mode={mode} of {} is read as octal 0{mode}; docker reads it as decimal",

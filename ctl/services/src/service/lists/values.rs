@@ -25,7 +25,7 @@ pub fn generic_resource(text: &str) -> Result<GenericResource, InvalidValue> {
     Ok(GenericResource { resource: Some(Resource::DiscreteResourceSpec(discrete)) })
 }
 
-/// What kind of thing is asked for.
+/// The kind of a generic resource, such as `gpu`.
 pub fn generic_kind(resource: &GenericResource) -> String {
     match &resource.resource {
         Some(Resource::DiscreteResourceSpec(discrete)) => discrete.kind.clone(),
@@ -57,7 +57,7 @@ pub fn old_preference(text: &str) -> Result<PlacementPreference, InvalidValue> {
     }
 }
 
-/// Stands for the address of the engine's own host.
+/// The engine replaces this name with the address of its host.
 const HOST_GATEWAY: &str = "host-gateway";
 
 /// A host name and its address, `NAME:ADDR` or `NAME=ADDR`, as a line of /etc/hosts.
@@ -97,7 +97,7 @@ pub fn dns(text: &str) -> Result<String, InvalidValue> {
     })
 }
 
-/// A domain in which names are looked up; `.` is none.
+/// Parses a DNS search domain; `.` means none.
 pub fn domain(text: &str) -> Result<String, InvalidValue> {
     let allowed = |c: char| c.is_alphanumeric() || matches!(c, '.' | '-' | '_');
     let domain = text.trim();
@@ -117,7 +117,7 @@ pub fn key(text: &str) -> Result<String, InvalidValue> {
     given(text.split('=').next().unwrap_or_default())
 }
 
-/// Where a mount to be removed is.
+/// Parses the target path of a mount to remove.
 pub fn target(text: &str) -> Result<String, InvalidValue> {
     let path = text.trim_end_matches('/');
     Ok(if path.is_empty() { text } else { path }.to_owned())

@@ -10,12 +10,12 @@ use skep_ctl_base::{
 use skep_ctl_operations::task::{self, Names};
 use skep_proto::swarmkit::{LogMessage, Task, list_tasks_request::Filters};
 
-/// How labels are written.
+/// The format of the label before each log line.
 #[derive(Clone, Copy, Debug)]
 pub struct Style {
-    /// With the task's id.
+    /// Whether the label has the task's ID.
     pub with_ids: bool,
-    /// With the whole id.
+    /// Whether IDs are shown in full.
     pub whole_ids: bool,
     /// Names instead of ids of services and nodes.
     pub resolved: bool,

@@ -143,7 +143,7 @@ impl Logs {
         }
         io::stdout().lock().write_all(&out)?;
         io::stdout().lock().flush()?;
-        // Nobody may be left to read it.
+        // Standard error may be closed.
         let _ = io::stderr().lock().write_all(&err);
         Ok(())
     }
@@ -175,7 +175,7 @@ impl Logs {
     }
 }
 
-/// What the managers say of nodes, with their names where lines are printed with names.
+/// Replaces the node IDs in a message of the managers with names, if log lines show names.
 fn with_names(text: &str, labels: &Option<Labels>) -> String {
     labels.as_ref().map_or_else(|| text.to_owned(), |labels| labels.with_names(text))
 }

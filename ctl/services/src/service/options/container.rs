@@ -115,7 +115,7 @@ impl ContainerOptions {
     }
 }
 
-/// A signal by name or number; nothing for the image's own.
+/// Parses a signal name or number. An empty text selects the image's default.
 fn signal(text: &str) -> Result<String, InvalidValue> {
     const NAMES: &str = "ABRT ALRM BUS CHLD CLD CONT FPE HUP ILL INT IO IOT KILL PIPE POLL PROF PWR QUIT SEGV STKFLT \
                          STOP SYS TERM TRAP TSTP TTIN TTOU URG USR1 USR2 VTALRM WINCH XCPU XFSZ";
@@ -131,7 +131,7 @@ fn signal(text: &str) -> Result<String, InvalidValue> {
     }
 }
 
-/// A folder in the container by its whole path; nothing for the image's own.
+/// Parses an absolute path in the container. An empty text selects the image's default.
 fn folder(text: &str) -> Result<String, InvalidValue> {
     if text.is_empty() || is_absolute(text) {
         Ok(text.to_owned())

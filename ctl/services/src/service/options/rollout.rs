@@ -77,7 +77,7 @@ enum Order {
     StartFirst,
 }
 
-/// What was given of either.
+/// The options that were given for updates or for rollbacks.
 struct RolloutOptions {
     delay: Option<Duration>,
     failure_action: Option<FailureAction>,
@@ -137,7 +137,7 @@ impl RolloutOptions {
         if !asked {
             return;
         }
-        // Zero would mean all at once; what nobody asked for is one by one.
+        // Zero would mean all tasks at once. The default is one at a time.
         let one_by_one = || UpdateConfig { parallelism: 1, ..UpdateConfig::default() };
         let config = config.get_or_insert_with(one_by_one);
         config.delay = self.delay.map(wire_duration).or(config.delay);

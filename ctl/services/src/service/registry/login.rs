@@ -50,7 +50,7 @@ type Auth = Result<Option<Zeroizing<String>>, CredentialsError>;
 pub struct Credentials {
     path: PathBuf,
     config: Value,
-    /// By registry, so that a helper runs once for all services of a stack.
+    /// The results by registry, so that a helper runs once for all services of a stack.
     cache: Mutex<HashMap<String, Auth>>,
 }
 

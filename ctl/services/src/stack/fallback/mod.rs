@@ -75,7 +75,6 @@ pub struct Fallback {
 }
 
 impl Fallback {
-    /// For the stack with this name.
     pub fn new(stack: &str) -> Fallback {
         Fallback {
             stack: stack.to_owned(),

@@ -4,6 +4,7 @@
 
 use std::{net::IpAddr, sync::Arc};
 
+use skep_objects::task_source::TaskSource;
 use skep_proto::{
     ids::{NetworkId, NodeId, TaskId},
     prost_types::Timestamp,
@@ -178,9 +179,10 @@ impl TxAllocator<'_> {
             )?);
         }
         let of_task = task.spec.as_ref().map_or(&[][..], |spec| &spec.networks);
-        // Old clients put them there. Networks that the service has for tasks of another spec do not apply.
-        let of_service = || service.and_then(|s| s.spec.as_ref()).map_or(&[][..], |s| &s.networks);
-        let configs = if of_task.is_empty() { of_service() } else { of_task };
+        // Old clients name the networks outside of the task's part of the spec.
+        let spec = service.and_then(|service| TaskSource::of_task(service, task).spec());
+        let of_service = spec.map_or(&[][..], |spec| &spec.networks);
+        let configs = if of_task.is_empty() { of_service } else { of_task };
         for config in configs {
             let attachment = NetworkAttachment {
                 network: None,

@@ -1,12 +1,10 @@
 //! The orchestrator's writes. Each action reads the head of the store again and does what is right now, not what was
 //! right when it was queued.
 
-use std::sync::Arc;
-
 use prost::Message;
 use rand::RngCore;
 use skep_allocator::AllocationCache;
-use skep_objects::{cron::as_job, task::state};
+use skep_objects::{cron::as_job, task::state, task_source::TaskSource};
 use skep_proto::{
     ids::{NodeId, ServiceId, TaskId},
     moves::MoveReason,
@@ -16,7 +14,7 @@ use skep_resources::job_schedule::is_idle;
 use skep_store::{PROPOSAL_BYTES_MAX, StoreError, Tables, Tx};
 
 use super::{
-    canary::{self, service_at},
+    canary::{SlotService, service_at},
     change::{Change, make},
     job_run::retired_state,
     leaving,
@@ -125,7 +123,7 @@ pub(super) fn apply(
         Action::Reconcile(at) => reconcile(tx, cache, *at, started, rng),
         Action::RecordNode(at) => {
             if let Some(service) = tx.get::<Service>(&at.service).cloned() {
-                sticky::record(tx, &service, *at)?;
+                sticky::record(tx, TaskSource::current(&service), *at)?;
                 sticky::unpin_if_turned_off(tx, &service, *at)?;
             }
             Ok(ActionOutcome::default())
@@ -133,18 +131,11 @@ pub(super) fn apply(
         Action::Replace { at, version, start_first } => {
             let service =
                 tx.get::<Service>(&at.service).filter(|service| service.spec_version == *version);
-            replace(tx, cache, service.cloned(), *at, *start_first, rng)
+            replace(tx, cache, service.map(SlotService::current), *at, *start_first, rng)
         }
         Action::Revert(at) => {
             let service = tx.get::<Service>(&at.service).filter(|service| has_canary(tx, service));
-            replace(
-                tx,
-                cache,
-                service.map(|service| Arc::new(canary::stable(service))),
-                *at,
-                false,
-                rng,
-            )
+            replace(tx, cache, service.map(SlotService::stable), *at, false, rng)
         }
         Action::EndLeaving(id) => leaving::end(tx, *id).map(|()| ActionOutcome::default()),
         Action::Move { at, reason } => moves::begin(tx, cache, *at, *reason, rng),
@@ -165,7 +156,7 @@ pub(super) fn apply(
         }
         Action::Prune(at) => {
             let Some(service) = service_at(tx, *at) else { return Ok(ActionOutcome::default()) };
-            let pruning = prune(&SlotState::read(tx, &service, *at, tx.now()));
+            let pruning = prune(&SlotState::read(tx, service.source(), *at, tx.now()));
             let (changes, more) = first_batch(tx, pruning.changes);
             make(tx, cache, changes)?;
             Ok(ActionOutcome { overfull: pruning.unfinished, more, ..ActionOutcome::default() })
@@ -181,8 +172,8 @@ fn reconcile(
     rng: &mut dyn RngCore,
 ) -> Result<ActionOutcome, StoreError> {
     let Some(service) = service_at(tx, at) else { return Ok(ActionOutcome::default()) };
-    sticky::record(tx, &service, at)?;
-    let slot = SlotState::read(tx, &service, at, tx.now());
+    sticky::record(tx, service.source(), at)?;
+    let slot = SlotState::read(tx, service.source(), at, tx.now());
     let decision = slot.reconcile(started, rng);
     let created = creates(&decision.changes);
     let outcome = ActionOutcome {
@@ -209,13 +200,13 @@ fn reconcile(
 fn replace(
     tx: &mut Tx,
     cache: &AllocationCache,
-    service: Option<Arc<Service>>,
+    service: Option<SlotService>,
     at: SlotId,
     start_first: bool,
     rng: &mut dyn RngCore,
 ) -> Result<ActionOutcome, StoreError> {
     let Some(service) = service else { return Ok(ActionOutcome::default()) };
-    let slot = SlotState::read(tx, &service, at, tx.now());
+    let slot = SlotState::read(tx, service.source(), at, tx.now());
     let (decision, task) = slot.replace(start_first, rng);
     let created = creates(&decision.changes);
     let outcome = ActionOutcome {
@@ -241,8 +232,8 @@ fn fill(
     rng: &mut dyn RngCore,
 ) -> Result<ActionOutcome, StoreError> {
     let Some(service) = service_at(tx, at) else { return Ok(ActionOutcome::default()) };
-    let slot = SlotState::read(tx, &service, at, tx.now());
-    if !slot.is_vacant() || is_idle(tx, &service) {
+    let slot = SlotState::read(tx, service.source(), at, tx.now());
+    if !slot.is_vacant() || is_idle(tx, slot.service) {
         return Ok(ActionOutcome::default());
     }
     let (mut decision, grown) = (Decision::default(), is_full(&slot));

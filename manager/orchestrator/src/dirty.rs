@@ -3,6 +3,7 @@
 use skep_objects::{
     api_role::is_limited,
     task::{is_wanted, state},
+    task_source::TaskSource,
 };
 use skep_proto::{
     interned::Interned,
@@ -13,23 +14,33 @@ use skep_proto::{
 use super::nodes::meets_constraints;
 
 /// Whether the task differs from what its service would create now. `node` is the task's node.
-///
-/// A difference in the constraints does not count if the node meets the new ones. Pull options do not count once the
-/// image is there.
 pub(super) fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
-    if task.spec_version.is_some() && task.spec_version == service.spec_version {
-        return false;
-    }
-    let spec = service.spec.as_ref();
-    if let Some(endpoint) = &task.endpoint
-        && endpoint.spec.as_ref() != spec.and_then(|spec| spec.endpoint.as_ref())
-    {
+    differs_from(TaskSource::current(service), task, node)
+}
+
+/// Whether the task has mounted a Docker socket with other rights than the spec gives.
+pub(super) fn has_other_socket(source: TaskSource<'_>, task: &Task) -> bool {
+    task.spec.as_deref().is_some_and(mounts_docker_socket)
+        && is_limited(task.service_annotations.as_ref())
+            != is_limited(source.spec().and_then(|spec| spec.annotations.as_ref()))
+}
+
+/// Whether the task differs from one that is made from `source`. `node` is the task's node.
+///
+/// A difference in the constraints does not count if the node meets the new ones. Pull options do
+/// not count once the image is there.
+pub(super) fn differs_from(source: TaskSource<'_>, task: &Task, node: Option<&Node>) -> bool {
+    // The version does not settle this: during a canary update, older managers gave tasks of the
+    // stable version the labels of the new spec.
+    if has_other_socket(source, task) {
         return true;
     }
-    // The container has mounted another socket.
-    if task.spec.as_deref().is_some_and(mounts_docker_socket)
-        && is_limited(task.service_annotations.as_ref())
-            != is_limited(spec.and_then(|spec| spec.annotations.as_ref()))
+    if task.spec_version.is_some() && task.spec_version == source.version() {
+        return false;
+    }
+    let spec = source.spec();
+    if let Some(endpoint) = &task.endpoint
+        && endpoint.spec.as_ref() != spec.and_then(|spec| spec.endpoint.as_ref())
     {
         return true;
     }
@@ -38,7 +49,7 @@ pub(super) fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> b
         return false;
     }
     let (Some(wanted), Some(own)) = (wanted, task.spec.as_ref()) else { return true };
-    let own = match node.is_some_and(|node| meets_constraints(service, node)) {
+    let own = match node.is_some_and(|node| meets_constraints(source, node)) {
         true => &with_constraints_of(own, wanted),
         false => &**own,
     };

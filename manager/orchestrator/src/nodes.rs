@@ -1,6 +1,6 @@
 //! What the state of a node means for its tasks.
 
-use skep_objects::service::lost_after;
+use skep_objects::{service::lost_after, task_source::TaskSource};
 use skep_proto::swarmkit::{
     Node, Service, node_spec::Availability, node_status::State, service_spec::Mode,
 };
@@ -45,10 +45,15 @@ pub(super) enum Eligibility {
     NodeRemoved,
 }
 
-/// For a global service.
+/// Whether a global service has a task on the node.
 pub(super) fn eligibility(service: &Service, node: Option<&Node>) -> Eligibility {
+    eligibility_for(TaskSource::current(service), node)
+}
+
+/// Whether a global service has a task of this spec on the node.
+pub(super) fn eligibility_for(source: TaskSource<'_>, node: Option<&Node>) -> Eligibility {
     let Some(node) = node else { return Eligibility::NodeRemoved };
-    if is_unavailable(Some(node)) || !meets_constraints(service, node) {
+    if is_unavailable(Some(node)) || !meets_constraints(source, node) {
         return Eligibility::Ineligible;
     }
     match availability(node) {
@@ -64,7 +69,7 @@ pub(super) fn job_eligibility(service: &Service, node: Option<&Node>) -> Eligibi
         return Eligibility::Ineligible;
     }
     let takes = state(node) == State::Ready && availability(node) == Availability::Active;
-    match takes && meets_constraints(service, node) {
+    match takes && meets_constraints(TaskSource::current(service), node) {
         true => Eligibility::Eligible,
         false => Eligibility::KeepsTask,
     }
@@ -80,9 +85,9 @@ pub fn is_eligible(service: &Service, node: &Node) -> bool {
     eligibility(service, Some(node)) == Eligibility::Eligible
 }
 
-/// Whether the node meets the service's constraints. Invalid constraints match no node.
-pub(super) fn meets_constraints(service: &Service, node: &Node) -> bool {
-    let task = service.spec.as_ref().and_then(|spec| spec.task.as_ref());
+/// Whether the node meets the spec's constraints. Invalid constraints match no node.
+pub(super) fn meets_constraints(source: TaskSource<'_>, node: &Node) -> bool {
+    let task = source.spec().and_then(|spec| spec.task.as_ref());
     match task.and_then(|task| task.placement.as_ref()) {
         None => true,
         Some(placement) if placement.constraints.is_empty() => true,

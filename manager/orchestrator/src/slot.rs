@@ -8,8 +8,9 @@ use rand::RngCore;
 use skep_objects::{
     cluster,
     service::is_job,
-    sticky::is_sticky,
+    sticky::is_sticky_slot,
     task::{ended_by_itself, has_ended, has_failed, id, is_of_job, is_on_worker, is_wanted, state},
+    task_source::TaskSource,
 };
 use skep_proto::{
     moves::TaskMove,
@@ -21,10 +22,10 @@ use skep_store::Tables;
 
 use super::{
     change::Change,
-    dirty::is_dirty,
+    dirty::differs_from,
     job_run::retired_state,
     leaving,
-    nodes::{Eligibility, eligibility, is_unavailable, job_eligibility, waits_until},
+    nodes::{Eligibility, eligibility_for, is_unavailable, job_eligibility, waits_until},
     restart::{Start, count_restarts, is_stopping, may_restart, node_of, start},
     sticky,
     task::{Slot, SlotId, new_task, tasks_at},
@@ -36,6 +37,8 @@ use super::{
 pub(super) struct SlotState<'a> {
     pub tables: &'a Tables,
     pub service: &'a Service,
+    /// The spec that the slot's tasks are made from.
+    source: TaskSource<'a>,
     pub at: SlotId,
     /// Every task of the slot (of a job: of its present run), the oldest first.
     pub tasks: Vec<&'a Arc<Task>>,
@@ -64,12 +67,13 @@ impl<'a> SlotState<'a> {
     /// The slot as the tables have it.
     pub(super) fn read(
         tables: &'a Tables,
-        service: &'a Service,
+        source: TaskSource<'a>,
         at: SlotId,
         now: Timestamp,
     ) -> SlotState<'a> {
+        let service = source.service();
         let (tasks, outdated) = split_by_run(service, tasks_at(tables, at));
-        SlotState { tables, service, at, tasks, outdated, now }
+        SlotState { tables, service, source, at, tasks, outdated, now }
     }
 
     /// Wanted tasks, oldest first.
@@ -87,9 +91,9 @@ impl<'a> SlotState<'a> {
         self.holders().is_empty()
     }
 
-    /// Whether the task is not of the service's present spec.
+    /// Whether the task does not match the slot's spec.
     pub(super) fn is_dirty(&self, task: &Task) -> bool {
-        is_dirty(self.service, task, node_of(task, self.tables))
+        differs_from(self.source, task, node_of(task, self.tables))
     }
 
     /// Reconciles the slot: replaces failed and displaced tasks, starts tasks that are due, and stops replaced ones.
@@ -200,7 +204,8 @@ impl<'a> SlotState<'a> {
         };
         // That of a sticky slot may run again when its node is back.
         let may_write = || {
-            self.tasks.iter().any(|task| is_on_worker(task)) && is_sticky(self.tables, self.service)
+            self.tasks.iter().any(|task| is_on_worker(task))
+                && is_sticky_slot(self.tables, self.source)
         };
         let desired = match self.tasks.iter().any(running) || may_write() {
             true => TaskState::Ready,
@@ -340,9 +345,9 @@ impl<'a> SlotState<'a> {
     /// A new task for the slot.
     pub(super) fn new_task(&self, rng: &mut dyn RngCore) -> Task {
         let cluster = cluster::get(self.tables).map(|cluster| &**cluster);
-        let mut task = new_task(cluster, self.service, self.at.slot, self.now, rng);
+        let mut task = new_task(cluster, self.source, self.at.slot, self.now, rng);
         count_restarts(&mut task, &self.tasks, self.now.into());
-        sticky::pin(self.tables, self.service, &mut task);
+        sticky::pin(self.tables, self.source, &mut task);
         task
     }
 
@@ -355,7 +360,7 @@ impl<'a> SlotState<'a> {
         }
         match is_job(self.service) {
             true => job_eligibility(self.service, node),
-            false => eligibility(self.service, node),
+            false => eligibility_for(self.source, node),
         }
     }
 

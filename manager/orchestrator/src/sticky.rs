@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use skep_objects::{
     names,
-    sticky::is_sticky,
+    sticky::is_sticky_slot,
     task::{has_ended, id, is_on_worker, is_wanted, state},
+    task_source::TaskSource,
 };
 use skep_proto::{
     ids::NodeId,
@@ -60,16 +61,18 @@ fn occupies(tables: &Tables, task: &Task) -> bool {
 }
 
 /// Pins a new task of the service, if its slot is sticky and has a node.
-pub fn pin(tables: &Tables, service: &Service, task: &mut Task) {
-    if let (true, Ok(service_id)) = (is_sticky(tables, service), service.id.parse()) {
+pub fn pin(tables: &Tables, source: TaskSource<'_>, task: &mut Task) {
+    let service = source.service();
+    if let (true, Ok(service_id)) = (is_sticky_slot(tables, source), service.id.parse()) {
         let tasks = tasks_at(tables, SlotId { service: service_id, slot: Slot::Number(task.slot) });
         label::pin(task, data_node(tables, service, task.slot, &tasks));
     }
 }
 
 /// Records the node of a slot, if it is sticky.
-pub(super) fn record(tx: &mut Tx, service: &Service, at: SlotId) -> Result<(), StoreError> {
-    let (Slot::Number(slot), true) = (at.slot, is_sticky(tx, service)) else { return Ok(()) };
+pub(super) fn record(tx: &mut Tx, source: TaskSource<'_>, at: SlotId) -> Result<(), StoreError> {
+    let service = source.service();
+    let (Slot::Number(slot), true) = (at.slot, is_sticky_slot(tx, source)) else { return Ok(()) };
     match data_node(tx, service, slot, &tasks_at(tx, at)) {
         Some(node) => records::set(tx, names::service(service), slot, Some(node)),
         None => Ok(()),

@@ -6,6 +6,7 @@ use rand::RngCore;
 use skep_objects::{
     service::{is_global, is_job},
     task::{CREATED, is_wanted, state},
+    task_source::TaskSource,
 };
 use skep_proto::{
     ids::{NodeId, ServiceId, TaskId},
@@ -16,7 +17,7 @@ use skep_store::{By, Tables};
 
 use super::unix_micros::UnixMicros;
 
-/// Where in its service a task belongs: no two tasks that should run share a slot, but while one replaces the other.
+/// Where in its service a task belongs. Two wanted tasks share a slot only during a replacement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Slot {
     /// A slot of a replicated service (from 1) or of a replicated job (from 0).
@@ -25,7 +26,7 @@ pub enum Slot {
     Node(NodeId),
 }
 
-/// A place of one service.
+/// Identifies a slot among those of all services.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SlotId {
     /// The service.
@@ -34,17 +35,18 @@ pub struct SlotId {
     pub slot: Slot,
 }
 
-/// A new task for a slot, with the service's current spec. Its state is NEW, its desired state RUNNING, or COMPLETE
-/// for jobs. A task of a global service has its node from the start.
+/// Makes a task for a slot from one spec. Its state is NEW, and its desired state RUNNING, or
+/// COMPLETE for jobs. A task of a global service has its node from the start.
 pub fn new_task(
     cluster: Option<&Cluster>,
-    service: &Service,
+    source: TaskSource<'_>,
     slot: Slot,
     now: Timestamp,
     rng: &mut dyn RngCore,
 ) -> Task {
     let none = ServiceSpec::default();
-    let spec = service.spec.as_ref().unwrap_or(&none);
+    let service = source.service();
+    let spec = source.spec().unwrap_or(&none);
     let own_log_driver = spec.task.as_ref().and_then(|task| task.log_driver.clone());
     let default_log_driver = || cluster?.spec.as_ref()?.task_defaults.as_ref()?.log_driver.clone();
     let (slot, node_id) = match slot {
@@ -56,7 +58,7 @@ pub fn new_task(
     Task {
         id: TaskId::random(rng).to_string(),
         spec: spec.task.clone(),
-        spec_version: service.spec_version,
+        spec_version: source.version(),
         service_id: service.id.clone(),
         slot,
         node_id,

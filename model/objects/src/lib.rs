@@ -21,4 +21,5 @@ pub mod quote;
 pub mod service;
 pub mod sticky;
 pub mod task;
+pub mod task_source;
 pub mod warnings;

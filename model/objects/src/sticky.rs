@@ -11,6 +11,7 @@ use crate::{
     cluster::{self, STICKY_DEFAULT_LABEL},
     labels::{self, InvalidLabel},
     node::machines,
+    task_source::TaskSource,
 };
 
 /// What the label of the service says.
@@ -22,6 +23,17 @@ pub fn label(spec: &ServiceSpec) -> Result<Option<bool>, InvalidLabel> {
 pub fn is_sticky(tables: &Tables, service: &Service) -> bool {
     let cluster = || cluster::get(tables).map(|cluster| &**cluster);
     service.spec.as_ref().is_some_and(|spec| is_sticky_in(cluster, spec))
+}
+
+/// Whether a slot whose tasks are made from `source` is sticky. During a canary update either spec
+/// makes it so, unless the new one turns that off.
+pub fn is_sticky_slot(tables: &Tables, source: TaskSource<'_>) -> bool {
+    let service = source.service();
+    let cluster = || cluster::get(tables).map(|cluster| &**cluster);
+    is_sticky(tables, service)
+        || source.is_previous()
+            && service.spec.as_ref().is_some_and(|spec| label(spec) != Ok(Some(false)))
+            && source.spec().is_some_and(|spec| is_sticky_in(cluster, spec))
 }
 
 /// Whether a service with this spec is sticky in this cluster. The tasks of global services have their nodes anyway.

@@ -12,7 +12,7 @@ pub(crate) mod slots;
 
 use std::sync::Arc;
 
-use skep_objects::{canary::CanaryPolicy, cron::as_job};
+use skep_objects::{canary::CanaryPolicy, cron::as_job, task_source::TaskSource};
 use skep_proto::{
     canary::STEP_MESSAGE,
     skep::Canary,
@@ -81,19 +81,37 @@ impl CanaryUpdate {
     }
 }
 
-/// The service with the tasks of its previous spec.
-pub(crate) fn stable(service: &Service) -> Service {
-    let mut stable = service.clone();
-    stable.spec.get_or_insert_default().task =
-        service.previous_spec.as_ref().and_then(|spec| spec.task.clone());
-    stable.spec_version = service.previous_spec_version;
-    stable
+/// A slot's service, and the spec that the slot is reconciled against.
+pub(crate) struct SlotService {
+    service: Arc<Service>,
+    is_stable: bool,
 }
 
-/// The service that a slot is reconciled against.
-pub(crate) fn service_at(tables: &Tables, at: SlotId) -> Option<Arc<Service>> {
+impl SlotService {
+    /// Selects the stable spec of a canary update.
+    pub(crate) fn stable(service: &Arc<Service>) -> SlotService {
+        SlotService { service: service.clone(), is_stable: true }
+    }
+
+    /// Selects the current spec.
+    pub(crate) fn current(service: &Arc<Service>) -> SlotService {
+        SlotService { service: as_job(service), is_stable: false }
+    }
+
+    /// The spec that the slot's tasks are made from.
+    pub(crate) fn source(&self) -> TaskSource<'_> {
+        if self.is_stable {
+            TaskSource::previous(&self.service)
+        } else {
+            TaskSource::current(&self.service)
+        }
+    }
+}
+
+/// The service of a slot, with the spec that applies there.
+pub(crate) fn service_at(tables: &Tables, at: SlotId) -> Option<SlotService> {
     let service = tables.get::<Service>(&at.service)?;
     let is_stable = skep_resources::canary::get(tables, service).is_some()
         && !slots::is_canary(tables, service, &tasks_at(tables, at));
-    Some(if is_stable { Arc::new(stable(service)) } else { as_job(service) })
+    Some(if is_stable { SlotService::stable(service) } else { SlotService::current(service) })
 }

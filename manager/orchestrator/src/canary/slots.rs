@@ -2,13 +2,19 @@
 
 use std::sync::Arc;
 
-use skep_objects::task::{is_alive, state};
+use skep_objects::{
+    task::{is_alive, state},
+    task_source::TaskSource,
+};
 use skep_proto::swarmkit::{Node, Service, Task, TaskState};
 use skep_store::Tables;
 
-use super::stable;
 use crate::{
-    dirty::is_dirty, nodes::is_unavailable, restart::node_of, slot::holders, task::Slot,
+    dirty::{differs_from, has_other_socket, is_dirty},
+    nodes::is_unavailable,
+    restart::node_of,
+    slot::holders,
+    task::Slot,
     update::UpdatePlan,
 };
 
@@ -37,14 +43,14 @@ pub(crate) fn plan(
     slots: &[&(Slot, Vec<&Arc<Task>>)],
     updatable: &[Slot],
 ) -> StepPlan {
-    let stable = stable(service);
+    let stable = TaskSource::previous(service);
     // A task of a spec that came after the stable one, and was given up.
     let is_abandoned = |task: &&Arc<Task>| {
         let version =
             |version: Option<skep_proto::swarmkit::Version>| version.unwrap_or_default().index;
         is_alive(task)
-            && version(task.spec_version) > version(stable.spec_version)
-            && is_dirty(&stable, task, node_of(task, tables))
+            && version(task.spec_version) > version(stable.version())
+            && differs_from(stable, task, node_of(task, tables))
     };
     let runs = |tasks: &[&Arc<Task>]| {
         tasks.iter().any(|task| is_alive(task) && state(task) == TaskState::Running as i32)
@@ -59,7 +65,13 @@ pub(crate) fn plan(
     let mut starting = 0;
     for (slot, tasks) in slots.iter().filter(|(slot, _)| has_node(slot)) {
         let is_canary = is_canary(tables, service, tasks);
-        let is_off_stable = is_canary || tasks.iter().any(is_abandoned);
+        let has_wrong_rights = |task: &&Arc<Task>| {
+            is_alive(task)
+                && task.spec_version == stable.version()
+                && has_other_socket(stable, task)
+        };
+        let is_off_stable =
+            is_canary || tasks.iter().any(|task| is_abandoned(task) || has_wrong_rights(task));
         if is_canary || updatable.binary_search(slot).is_ok() && !holders(service, tasks).is_empty()
         {
             ranked.push((!is_canary, !is_off_stable, !runs(tasks), *slot));

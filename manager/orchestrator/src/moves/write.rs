@@ -47,7 +47,7 @@ fn change(
     let Some(service) = service_at(tx, at) else {
         return Ok(ActionOutcome::default());
     };
-    let slot = SlotState::read(tx, &service, at, tx.now());
+    let slot = SlotState::read(tx, service.source(), at, tx.now());
     let decision = decide(&slot);
     let created = creates(&decision.changes);
     let outcome = ActionOutcome {

@@ -10,6 +10,7 @@ mod random;
 mod removal;
 mod replicas;
 mod restarts;
+mod task_sources;
 mod updates;
 mod watchdog;
 mod world;

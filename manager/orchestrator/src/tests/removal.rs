@@ -1,5 +1,6 @@
 //! Services that go, and tasks that nobody needs any more.
 
+use skep_objects::task_source::TaskSource;
 use skep_proto::swarmkit::{Task, TaskState};
 
 use super::world::{World, replicated, seconds};
@@ -79,8 +80,13 @@ async fn a_new_leader_takes_up_tasks_whose_service_is_gone() {
     let web = world.add_service("web", replicated(1)).await;
     let service = world.service(web);
     world.remove_service(web).await;
-    let task =
-        new_task(None, &service, Slot::Number(7), Default::default(), &mut world.rng.clone());
+    let task = new_task(
+        None,
+        TaskSource::current(&service),
+        Slot::Number(7),
+        Default::default(),
+        &mut world.rng.clone(),
+    );
     world.write(|tx| tx.create(task).map(drop)).await;
     world.settle().await;
     assert_eq!(world.tasks(web).len(), 0);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use skep_objects::{
     service::{is_global, max_unavailable},
     task::{has_ended, is_wanted, state},
+    task_source::TaskSource,
 };
 use skep_proto::{
     ids::ServiceId,
@@ -126,7 +127,9 @@ fn has_cause(tables: &Tables, task: &Task) -> bool {
     if has_ended(task) || displaced || is_dirty(service, task, node) {
         return true;
     }
-    if is_global(service) && node.is_some_and(|node| !meets_constraints(service, node)) {
+    if is_global(service)
+        && node.is_some_and(|node| !meets_constraints(TaskSource::current(service), node))
+    {
         return true;
     }
     let id = task.service_id.parse().expect("stored");

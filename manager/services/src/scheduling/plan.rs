@@ -4,7 +4,7 @@
 use std::{collections::HashMap, sync::Arc, time::SystemTime};
 
 use rand::{SeedableRng as _, rngs::StdRng};
-use skep_objects::names;
+use skep_objects::{names, task_source::TaskSource};
 use skep_orchestrator::{
     PredictedSlot, SlotChange, predict, sticky,
     task::{Slot, new_task},
@@ -92,14 +92,15 @@ pub fn plan(tables: &Tables, service: &Service, now: SystemTime) -> PlanResponse
 fn steps(tables: &Tables, service: &Service) -> Vec<Step> {
     // The ids are not shown: any will do.
     let mut rng = StdRng::seed_from_u64(0);
+    let source = TaskSource::current(service);
     let predicted = predict(tables, service).into_iter();
     let step = predicted.map(|predicted| {
         let makes = matches!(predicted.change, SlotChange::Create | SlotChange::Replace);
         let new = makes.then(|| {
-            let mut task = new_task(None, service, predicted.slot, Timestamp::default(), &mut rng);
+            let mut task = new_task(None, source, predicted.slot, Timestamp::default(), &mut rng);
             task.status =
                 Some(TaskStatus { state: TaskState::Pending.into(), ..Default::default() });
-            sticky::pin(tables, service, &mut task);
+            sticky::pin(tables, source, &mut task);
             Some((task.id.parse().ok()?, task))
         });
         let PredictedSlot { change, slot, task: old } = predicted;

@@ -32,10 +32,10 @@ use skep_store::{
 
 pub use others::Image;
 use others::set_state;
-pub use specs::{image, job, replicated, seconds, set_image, wire_seconds, with_mode};
+pub use specs::{image, job, replicated, seconds, set_image, set_label, wire_seconds, with_mode};
 
 use super::watchdog::Watchdog;
-use crate::{run::Orchestrator, unix_micros::UnixMicros};
+use crate::{canary, record_new_spec, run::Orchestrator, unix_micros::UnixMicros};
 
 /// What time of itself passes while transactions are made, each of which takes a microsecond; added to every wait.
 const SLACK: Duration = Duration::from_millis(10);
@@ -223,6 +223,30 @@ impl World {
             .map(drop)
         })
         .await;
+    }
+
+    /// Updates the service as UpdateService does, with a canary if the new spec asks for one.
+    pub async fn update_with_canary(&self, id: ServiceId, change: impl FnOnce(&mut ServiceSpec)) {
+        let old = self.service(id);
+        let mut new = Service {
+            previous_spec: old.spec.clone(),
+            previous_spec_version: old.spec_version,
+            spec_version: old.meta.and_then(|meta| meta.version),
+            update_status: None,
+            ..Service::clone(&old)
+        };
+        change(new.spec.get_or_insert_default());
+        self.write(|tx| {
+            let canary = canary::begin(tx, &old, &mut new, tx.version(), tx.now()).unwrap();
+            let new = tx.update(new)?;
+            record_new_spec(tx, &old, &new, canary.as_ref())
+        })
+        .await;
+    }
+
+    pub async fn abort(&self, id: ServiceId) {
+        let service = self.service(id);
+        self.write(|tx| canary::abort(tx, &service, "requested")).await;
     }
 
     pub async fn remove_service(&self, id: ServiceId) {

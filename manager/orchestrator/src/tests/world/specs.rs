@@ -44,6 +44,10 @@ pub fn set_image(spec: &mut ServiceSpec, to: &str) {
     }
 }
 
+pub fn set_label(spec: &mut ServiceSpec, label: &str, value: &str) {
+    spec.annotations.get_or_insert_default().labels.insert(label.into(), value.into());
+}
+
 pub fn image(task: &Task) -> &str {
     match task.spec.as_ref().and_then(|spec| spec.runtime.as_ref()) {
         Some(Runtime::Container(container)) => &container.image,

@@ -2,6 +2,7 @@
 //! explained.
 
 use rand::{SeedableRng as _, rngs::StdRng};
+use skep_objects::task_source::TaskSource;
 use skep_orchestrator::{
     is_eligible,
     task::{Slot, new_task},
@@ -20,7 +21,13 @@ pub fn reach(state: &SchedulerState, service: &Service) -> Option<String> {
     }
     // Any task of it asks for the same.
     let mut rng = StdRng::seed_from_u64(0);
-    let task = new_task(None, service, Slot::Number(0), Timestamp::default(), &mut rng);
+    let task = new_task(
+        None,
+        TaskSource::current(service),
+        Slot::Number(0),
+        Timestamp::default(),
+        &mut rng,
+    );
     let spec = GroupSpec::of(&task, GroupKey::of(&task, task.id.parse().ok()?));
     if let Some(excluded) = excluded_by_constraints(state, &spec) {
         return Some(excluded);

@@ -196,7 +196,7 @@ impl ReconcileState {
         });
         known.revert.extend(step.iter_mut().flat_map(|step| step.revert.drain(..)));
         let is_updated = |slot: &Slot| {
-            staying.binary_search(slot).is_ok()
+            (staying.binary_search(slot).is_ok() || known.fill.binary_search(slot).is_ok())
                 && step.as_ref().is_none_or(|step| step.canaries.binary_search(slot).is_ok())
         };
         let mut setup = UpdateSetup::new(tables, service, now);

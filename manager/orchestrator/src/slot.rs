@@ -177,7 +177,8 @@ impl<'a> SlotState<'a> {
         let mut decision = Decision { in_progress: true, ..Decision::default() };
         let holders = self.holders();
         let newest_clean = || holders.iter().rev().find(|t| is_wanted(t) && !self.is_dirty(t));
-        if holders.is_empty() || self.eligibility() != Eligibility::Eligible {
+        let is_updatable = !holders.is_empty() || awaits_rollback(self.service, &self.tasks);
+        if !is_updatable || self.eligibility() != Eligibility::Eligible {
             return (Decision::default(), None);
         }
         if let Some(clean) = newest_clean() {
@@ -188,7 +189,8 @@ impl<'a> SlotState<'a> {
             }
             return (decision, Some(Arc::clone(clean)));
         }
-        if start_first {
+        // Without a holder no task serves, so the new one waits for any that is still stopping.
+        if start_first && !holders.is_empty() {
             let alive: Vec<_> = self.wanted().into_iter().filter(|task| !has_ended(task)).collect();
             self.drop_replaced(&alive, &mut decision);
             let task = self.create(TaskState::Running, rng, &mut decision);
@@ -407,22 +409,40 @@ impl Decision {
     }
 }
 
-/// The tasks that hold a slot: the wanted ones. If there is none, the newest task holds it if the restart policy
-/// forbids a replacement: a completed task keeps its slot. That does not apply during a rollback.
+/// The tasks that hold a slot: the wanted ones. If there is none, the newest task holds it if the
+/// restart policy forbids a replacement. A rollback gives such a slot one new task.
 pub(super) fn holders<'a>(service: &Service, tasks: &[&'a Arc<Task>]) -> Vec<&'a Arc<Task>> {
     let wanted: Vec<_> = tasks.iter().copied().filter(|task| is_wanted(task)).collect();
-    let rolling_back = service
-        .update_status
-        .as_ref()
-        .is_some_and(|status| status.state() == UpdateState::RollbackStarted);
-    if !wanted.is_empty() || rolling_back {
+    if !wanted.is_empty() {
         return wanted;
     }
-    let left = |task: &&&Arc<Task>| task.desired_state < TaskState::Remove as i32;
-    match tasks.iter().rev().find(left) {
-        Some(newest) if !may_restart(newest, tasks) => vec![newest],
+    match newest_kept(tasks) {
+        Some(newest) if !may_restart(newest, tasks) && !predates_rollback(service, newest) => {
+            vec![newest]
+        }
         _ => Vec::new(),
     }
+}
+
+/// Whether the slot is vacant and a rollback must give it a task before it completes. Afterwards
+/// the slot's last task would hold it again, and nothing would start.
+pub(super) fn awaits_rollback(service: &Service, tasks: &[&Arc<Task>]) -> bool {
+    !tasks.iter().any(|task| is_wanted(task))
+        && newest_kept(tasks).is_some_and(|newest| predates_rollback(service, newest))
+}
+
+/// The newest task that is not being removed.
+fn newest_kept<'a>(tasks: &[&'a Arc<Task>]) -> Option<&'a Arc<Task>> {
+    tasks.iter().copied().rfind(|task| task.desired_state < TaskState::Remove as i32)
+}
+
+/// Whether a rollback is in progress that has not created this task.
+fn predates_rollback(service: &Service, task: &Task) -> bool {
+    service.update_status.as_ref().is_some_and(|status| {
+        status.state() == UpdateState::RollbackStarted
+            && (task.spec_version != service.spec_version
+                || UnixMicros::created(task) < status.started_at.unwrap_or_default().into())
+    })
 }
 
 /// Splits tasks into those of the job's present run and the rest; all are present where the service is no job.

@@ -44,12 +44,11 @@ pub(crate) fn plan(
     updatable: &[Slot],
 ) -> StepPlan {
     let stable = TaskSource::previous(service);
-    // A task of a spec that came after the stable one, and was given up.
+    // A task of a spec that came after the stable one, and was superseded.
     let is_abandoned = |task: &&Arc<Task>| {
         let version =
             |version: Option<skep_proto::swarmkit::Version>| version.unwrap_or_default().index;
-        is_alive(task)
-            && version(task.spec_version) > version(stable.version())
+        version(task.spec_version) > version(stable.version())
             && differs_from(stable, task, node_of(task, tables))
     };
     let runs = |tasks: &[&Arc<Task>]| {
@@ -70,10 +69,11 @@ pub(crate) fn plan(
                 && task.spec_version == stable.version()
                 && has_other_socket(stable, task)
         };
+        // A task that has used up its restarts still holds the slot.
+        let holders = holders(service, tasks);
         let is_off_stable =
-            is_canary || tasks.iter().any(|task| is_abandoned(task) || has_wrong_rights(task));
-        if is_canary || updatable.binary_search(slot).is_ok() && !holders(service, tasks).is_empty()
-        {
+            is_canary || holders.iter().any(|task| is_abandoned(task) || has_wrong_rights(task));
+        if is_canary || updatable.binary_search(slot).is_ok() && !holders.is_empty() {
             ranked.push((!is_canary, !is_off_stable, !runs(tasks), *slot));
         }
         let is_starting = |task: &&Arc<Task>| {

@@ -7,6 +7,7 @@ mod maintenance;
 mod moves;
 mod overlaps;
 mod random;
+mod recovery;
 mod removal;
 mod replicas;
 mod restarts;

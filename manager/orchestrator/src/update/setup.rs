@@ -16,7 +16,11 @@ use super::{
     machine::Update,
 };
 use crate::{
-    dirty::is_dirty, restart::node_of, slot::holders, task::Slot, unix_micros::UnixMicros,
+    dirty::is_dirty,
+    restart::node_of,
+    slot::{awaits_rollback, holders},
+    task::Slot,
+    unix_micros::UnixMicros,
 };
 
 /// Collects the outdated slots; see [`UpdateSetup::update`].
@@ -70,6 +74,7 @@ impl<'a> UpdateSetup<'a> {
         }
         let clean = holders.iter().rev().find(|t| !self.is_dirty(t));
         match (&holders[..], clean) {
+            ([], _) if awaits_rollback(self.service, tasks) => self.dirty.push((Cost::Idle, slot)),
             ([], _) => {}
             ([_], Some(clean)) => self.moved(slot, clean, tasks),
             (_, clean) => {

@@ -1,0 +1,137 @@
+//! A service recovers after a bad release has used up its restart attempts.
+
+use skep_objects::labels::CANARY;
+use skep_proto::{
+    ids::ServiceId,
+    swarmkit::{
+        GlobalService, RestartPolicy, Service, ServiceSpec, TaskState, UpdateConfig, UpdateStatus,
+        restart_policy::RestartCondition, service_spec::Mode, update_config::FailureAction,
+        update_status::UpdateState,
+    },
+};
+
+use super::world::{
+    Image, World, replicated, seconds, set_image, set_label, wire_seconds, with_mode,
+};
+
+/// A replicated and a global service, each with three tasks and two restart attempts.
+fn specs() -> [ServiceSpec; 2] {
+    [replicated(3), with_mode(Mode::Global(GlobalService {}))].map(|mut spec| {
+        spec.task.as_mut().unwrap().restart =
+            Some(RestartPolicy { max_attempts: 2, delay: wire_seconds(1), ..Default::default() });
+        spec.update = Some(UpdateConfig { parallelism: 0, ..Default::default() });
+        spec
+    })
+}
+
+async fn running(spec: ServiceSpec) -> (World, ServiceId) {
+    let mut world = World::of(3).await;
+    world.images.insert("bad".into(), Image::Ends(seconds(1), TaskState::Failed));
+    let web = world.add_service("web", spec).await;
+    world.settle().await;
+    (world, web)
+}
+
+async fn release(world: &mut World, web: ServiceId, image: &str) {
+    world.update_with_canary(web, |spec| set_image(spec, image)).await;
+    world.pass(seconds(60)).await;
+}
+
+/// Rolls the service back as UpdateService does.
+async fn roll_back(world: &World, web: ServiceId) {
+    let mut service = Service::clone(&world.service(web));
+    std::mem::swap(&mut service.spec, &mut service.previous_spec);
+    std::mem::swap(&mut service.spec_version, &mut service.previous_spec_version);
+    world
+        .write(|tx| {
+            service.update_status = Some(UpdateStatus {
+                state: UpdateState::RollbackStarted.into(),
+                started_at: Some(tx.now()),
+                ..Default::default()
+            });
+            tx.update(service).map(drop)
+        })
+        .await;
+}
+
+#[track_caller]
+fn assert_recovered(world: &World, web: ServiceId, images: &str, state: UpdateState) {
+    assert_eq!(
+        (world.running(web).len(), world.running_images(web).as_str(), world.update_state(web)),
+        (3, images, state),
+        "{:?}",
+        world.service(web).spec.as_ref().unwrap().mode
+    );
+}
+
+#[tokio::test]
+async fn a_rollback_starts_the_previous_spec() {
+    for spec in specs() {
+        let (mut world, web) = running(spec).await;
+        release(&mut world, web, "bad").await;
+        assert_eq!(world.wanted(web), []);
+        roll_back(&world, web).await;
+        world.settle().await;
+        assert_recovered(&world, web, "v1", UpdateState::RollbackStarted);
+        world.pass(seconds(60)).await;
+        assert_recovered(&world, web, "v1", UpdateState::RollbackCompleted);
+    }
+}
+
+#[tokio::test]
+async fn a_rollback_to_a_spec_that_fails_too_is_paused() {
+    for spec in specs() {
+        let (mut world, web) = running(spec).await;
+        release(&mut world, web, "bad").await;
+        world.images.insert("v1".into(), Image::Ends(seconds(1), TaskState::Failed));
+        roll_back(&world, web).await;
+        world.pass(seconds(60)).await;
+        assert_eq!(world.update_state(web), UpdateState::RollbackPaused);
+    }
+}
+
+#[tokio::test]
+async fn a_new_spec_starts() {
+    for spec in specs() {
+        let (mut world, web) = running(spec).await;
+        release(&mut world, web, "bad").await;
+        release(&mut world, web, "v2").await;
+        assert_recovered(&world, web, "v2", UpdateState::Completed);
+    }
+}
+
+#[tokio::test]
+async fn an_automatic_rollback_starts_the_previous_spec() {
+    for mut spec in specs() {
+        let restart = spec.task.as_mut().unwrap().restart.as_mut().unwrap();
+        restart.set_condition(RestartCondition::None);
+        spec.update.as_mut().unwrap().set_failure_action(FailureAction::Rollback);
+        let (mut world, web) = running(spec).await;
+        release(&mut world, web, "bad").await;
+        assert_recovered(&world, web, "v1", UpdateState::RollbackCompleted);
+    }
+}
+
+#[tokio::test]
+async fn an_abort_starts_the_stable_spec() {
+    for mut spec in specs() {
+        set_label(&mut spec, CANARY, "1");
+        let (mut world, web) = running(spec).await;
+        release(&mut world, web, "bad").await;
+        assert_eq!(world.wanted(web).len(), 2);
+        world.abort(web).await;
+        world.pass(seconds(60)).await;
+        assert_recovered(&world, web, "v1", UpdateState::RollbackCompleted);
+    }
+}
+
+#[tokio::test]
+async fn the_next_canary_takes_the_slot_of_the_failed_one() {
+    for mut spec in specs() {
+        set_label(&mut spec, CANARY, "1");
+        let (mut world, web) = running(spec).await;
+        release(&mut world, web, "bad").await;
+        release(&mut world, web, "v2").await;
+        assert_recovered(&world, web, "v1 v2", UpdateState::Updating);
+    }
+}

@@ -14,7 +14,7 @@ mod tests;
 mod timer;
 
 pub use self::{
-    policy::{Overlap, Policy},
+    policy::Policy,
     runs::{StartError, start_now},
     schedule::Schedule,
     timer::run,

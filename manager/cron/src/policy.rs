@@ -4,23 +4,18 @@ use std::time::Duration;
 
 use skep_objects::{
     cron::{CRONJOB_SCHEDULE, CRONJOB_SKIP_RUNNING, has_cronjob_labels, is_cronjob, is_scheduled},
-    labels::{
-        self, CRON, CRON_MAX_LATENESS, CRON_OVERLAP, CRON_SUSPEND, CRON_TIME_ZONE, CRON_TIMEOUT,
-        InvalidLabel,
-    },
+    labels::{self, CRON, CRON_SUSPEND, InvalidLabel},
     service::is_job_spec,
+    settings::{Overlap, ServiceSettings},
 };
 use skep_proto::swarmkit::{Service, ServiceSpec, service_spec::Mode};
 
 use crate::schedule::{Schedule, time_zone};
 
-/// How late a run may start, unless the label says otherwise. It covers the restart of a machine.
-const MAX_LATENESS_DEFAULT: Duration = Duration::from_secs(60 * 60);
-
 /// The schedule of a job, and its limits.
 #[derive(Clone, Debug)]
 pub struct Policy {
-    /// When it is due.
+    /// When the job is due.
     pub schedule: Schedule,
     /// What happens at a due time while a run has not ended.
     pub overlap: Overlap,
@@ -30,17 +25,6 @@ pub struct Policy {
     pub timeout: Option<Duration>,
     /// Whether due times are ignored.
     pub is_suspended: bool,
-}
-
-/// What happens at a due time while a run has not ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Overlap {
-    /// No run starts for it.
-    Skip,
-    /// The run is stopped, and the next one starts.
-    Replace,
-    /// The next run starts when this one has ended.
-    Queue,
 }
 
 impl Policy {
@@ -55,7 +39,7 @@ impl Policy {
 
     /// The policy in Skep's labels; `None` without a schedule.
     pub fn of_job(spec: &ServiceSpec) -> Result<Option<Policy>, InvalidLabel> {
-        let policy = Policy::read(spec, CRON, Overlap::Skip)?;
+        let policy = Policy::read(spec, CRON, None)?;
         if policy.is_some() && !is_job_spec(spec) {
             return Err(InvalidLabel::new(
                 CRON,
@@ -87,26 +71,28 @@ impl Policy {
         let policy = Policy::read(
             spec,
             CRONJOB_SCHEDULE,
-            if skips { Overlap::Skip } else { Overlap::Replace },
+            Some(if skips { Overlap::Skip } else { Overlap::Replace }),
         )?;
         let policy = policy.ok_or_else(|| InvalidLabel::new(CRONJOB_SCHEDULE, "it is missing"))?;
         Ok(Policy { is_suspended: policy.is_suspended || !has_cronjob_labels(spec), ..policy })
     }
 
+    /// Reads the schedule in `label`. `overlap` replaces the default of `skep.cron.overlap`.
     fn read(
         spec: &ServiceSpec,
         label: &'static str,
-        default: Overlap,
+        overlap: Option<Overlap>,
     ) -> Result<Option<Policy>, InvalidLabel> {
-        let zone = labels::read(spec, CRON_TIME_ZONE, time_zone)?;
-        let overlap = labels::read(spec, CRON_OVERLAP, overlap)?.unwrap_or(default);
-        let max_lateness =
-            labels::duration(spec, CRON_MAX_LATENESS)?.unwrap_or(MAX_LATENESS_DEFAULT);
-        if max_lateness < Duration::from_secs(1) {
-            return Err(InvalidLabel::new(CRON_MAX_LATENESS, "write at least 1s"));
-        }
-        let timeout = labels::duration(spec, CRON_TIMEOUT)?.filter(|timeout| !timeout.is_zero());
-        let is_suspended = labels::read(spec, CRON_SUSPEND, labels::boolean)? == Some(true);
+        let settings = ServiceSettings::of(spec);
+        let zone = settings.cron_time_zone.get().map(|name| time_zone(&name)).transpose();
+        let zone = zone.map_err(|why| settings.cron_time_zone.invalid(why.to_string()))?;
+        let overlap = match overlap {
+            Some(overlap) if !settings.cron_overlap.is_set() => overlap,
+            _ => settings.cron_overlap.or_default()?,
+        };
+        let max_lateness = settings.cron_max_lateness.or_default()?;
+        let timeout = settings.cron_timeout.checked()?.filter(|timeout| !timeout.is_zero());
+        let is_suspended = settings.cron_suspend.checked()? == Some(true);
         let schedule = labels::read(spec, label, |text| Schedule::parse(text, zone))?;
         Ok(schedule.map(|schedule| Policy {
             schedule,
@@ -115,14 +101,5 @@ impl Policy {
             timeout,
             is_suspended,
         }))
-    }
-}
-
-fn overlap(text: &str) -> Result<Overlap, String> {
-    match text.to_lowercase().as_str() {
-        "skip" => Ok(Overlap::Skip),
-        "replace" => Ok(Overlap::Replace),
-        "queue" => Ok(Overlap::Queue),
-        _ => Err("write skip, replace or queue".to_owned()),
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use skep_objects::{
     cron::{as_job, set_cronjob_status},
+    settings::Overlap,
     task::{is_on_lost_node, is_on_worker, is_wanted},
 };
 use skep_orchestrator::{RunResult, run_result};
@@ -16,7 +17,7 @@ use skep_proto::{
 use skep_resources::job_schedule::{iteration, last_failure};
 use skep_store::{By, StoreError, Tables, Tx};
 
-use crate::policy::{Overlap, Policy};
+use crate::policy::Policy;
 
 /// Entries in the history of a job.
 const RUNS_MAX: usize = 20;

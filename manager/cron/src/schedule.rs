@@ -8,8 +8,8 @@ use jiff::{
     Timestamp,
     tz::{AmbiguousOffset, TimeZone},
 };
-use skep_input::duration::duration;
-use skep_objects::quote::shown;
+use skep_input::InvalidValue;
+use skep_objects::{labels::duration, quote::shown};
 
 /// Longer than any expression that lists each value of each field.
 const EXPRESSION_CHARS_MAX: usize = 1000;
@@ -39,18 +39,21 @@ enum Times {
 }
 
 /// The time zone with this name.
-pub(crate) fn time_zone(name: &str) -> Result<TimeZone, String> {
+pub(crate) fn time_zone(name: &str) -> Result<TimeZone, InvalidValue> {
     let zone = TimeZone::get(name).ok().filter(|zone| !zone.is_unknown());
     zone.ok_or_else(|| {
-        format!("unknown time zone {}; write a name such as Europe/Berlin or UTC", shown(name))
+        let name = shown(name);
+        InvalidValue::new(format!(
+            "unknown time zone {name}; write a name such as Europe/Berlin or UTC"
+        ))
     })
 }
 
 impl Schedule {
     /// Reads an expression, which may begin with `CRON_TZ=ZONE`. The error says what to write instead.
-    pub(crate) fn parse(text: &str, zone: Option<TimeZone>) -> Result<Schedule, String> {
+    pub(crate) fn parse(text: &str, zone: Option<TimeZone>) -> Result<Schedule, InvalidValue> {
         if text.len() > EXPRESSION_CHARS_MAX || !text.is_ascii() {
-            return Err(FORM.to_owned());
+            return Err(InvalidValue::new(FORM));
         }
         // Quotes stay in the value of a label that a Compose file has in a list.
         let mut words: Vec<&str> = text.trim_matches(['"', '\'']).split_whitespace().collect();
@@ -58,7 +61,7 @@ impl Schedule {
             .first()
             .and_then(|word| word.strip_prefix("CRON_TZ=").or(word.strip_prefix("TZ=")));
         let zone = match (named, zone) {
-            (Some(_), Some(_)) => return Err("name the time zone only once".to_owned()),
+            (Some(_), Some(_)) => return Err(InvalidValue::new("name the time zone only once")),
             (Some(name), None) => {
                 words.remove(0);
                 time_zone(name)?
@@ -74,7 +77,8 @@ impl Schedule {
                     .year(Year::Disallowed)
                     .sloppy_ranges(true)
                     .build();
-                let cron = Box::new(parser.parse(&expression).map_err(|_| FORM)?);
+                let cron =
+                    Box::new(parser.parse(&expression).map_err(|_| InvalidValue::new(FORM))?);
                 let hours = words.iter().rev().nth(3).copied().unwrap_or(&expression);
                 match ["*", "*/1", "0-23", "@hourly"]
                     .iter()
@@ -89,7 +93,7 @@ impl Schedule {
         let schedule = Schedule { times, zone, text };
         match schedule.next(ANY_TIME) {
             Some(_) => Ok(schedule),
-            None => Err("this date never comes; check the day and the month".to_owned()),
+            None => Err(InvalidValue::new("this date never comes; check the day and the month")),
         }
     }
 
@@ -153,12 +157,12 @@ impl std::fmt::Display for Schedule {
     }
 }
 
-fn every(interval: &str) -> Result<Times, String> {
-    let interval = duration(interval).map_err(|error| error.to_string())?;
+fn every(interval: &str) -> Result<Times, InvalidValue> {
+    let interval = duration(interval)?;
     let seconds = i64::try_from(interval.as_secs())
         .ok()
         .filter(|seconds| *seconds > 0 && interval.subsec_nanos() == 0);
-    seconds
-        .map(Times::Every)
-        .ok_or_else(|| "write an interval of whole seconds, such as '@every 10m'".to_owned())
+    seconds.map(Times::Every).ok_or_else(|| {
+        InvalidValue::new("write an interval of whole seconds, such as '@every 10m'")
+    })
 }

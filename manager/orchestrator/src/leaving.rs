@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use skep_input::duration::{duration, duration_text};
 use skep_objects::{
-    service::{DRAIN_DELAY_MAX, drain_delay},
+    service::DRAIN_DELAY_MAX,
+    settings::ServiceSettings,
     task::{is_wanted, state},
 };
 use skep_proto::{
@@ -24,8 +25,8 @@ pub(super) fn label_for(tables: &Tables, task: &Task) -> Option<(String, String)
     if !is_wanted(task) || state(task) != TaskState::Running as i32 {
         return None;
     }
-    let spec = tables.get_text::<Service>(&task.service_id)?.spec.as_ref()?;
-    let delay = drain_delay(spec).ok()?.filter(|_| !is_lost(node_of(task, tables)))?;
+    let settings = ServiceSettings::of_service(tables.get_text::<Service>(&task.service_id)?);
+    let delay = settings.leaving_time().ok()?.filter(|_| !is_lost(node_of(task, tables)))?;
     Some((LEAVING_LABEL.to_owned(), duration_text(delay)))
 }
 

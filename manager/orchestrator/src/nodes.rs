@@ -1,6 +1,6 @@
 //! What the state of a node means for its tasks.
 
-use skep_objects::{service::lost_after, task_source::TaskSource};
+use skep_objects::{settings::ServiceSettings, task_source::TaskSource};
 use skep_proto::swarmkit::{
     Node, Service, node_spec::Availability, node_status::State, service_spec::Mode,
 };
@@ -22,7 +22,7 @@ pub(super) fn is_unavailable(node: Option<&Node>) -> bool {
 /// A change of the node, such as a new label, starts the wait again.
 pub(super) fn waits_until(service: &Service, node: Option<&Node>) -> Option<UnixMicros> {
     let node = node.filter(|node| state(node) == State::Down && !is_drained(node))?;
-    let after = lost_after(service.spec.as_ref()?).ok()??;
+    let after = ServiceSettings::of_service(service).lost_after.get()?;
     let changed = node.meta.as_ref().and_then(|meta| meta.updated_at).unwrap_or_default();
     Some(UnixMicros::from(changed).after(after))
 }

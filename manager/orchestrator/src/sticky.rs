@@ -86,8 +86,7 @@ pub(super) fn unpin_if_turned_off(
     service: &Service,
     at: SlotId,
 ) -> Result<(), StoreError> {
-    if service.spec.as_ref().is_none_or(|spec| skep_objects::sticky::label(spec) != Ok(Some(false)))
-    {
+    if service.spec.as_ref().is_none_or(|spec| skep_objects::sticky::label(spec) != Some(false)) {
         return Ok(());
     }
     let waiting: Vec<_> = tasks_at(tx, at)

@@ -4,66 +4,62 @@ use std::time::Duration;
 
 use skep_proto::swarmkit::{ServiceSpec, service_spec::Mode};
 
-use crate::labels::{
-    self, AUTOSCALE_CPU, AUTOSCALE_DOWN_AFTER, AUTOSCALE_MAX, AUTOSCALE_MIN, AUTOSCALE_QUERY,
-    AUTOSCALE_TARGET, InvalidLabel,
+use crate::{
+    labels::{
+        AUTOSCALE_CPU, AUTOSCALE_MAX, AUTOSCALE_MIN, AUTOSCALE_QUERY, AUTOSCALE_TARGET,
+        InvalidLabel,
+    },
+    settings::{CpuTarget, ServiceSettings},
 };
-
-/// Kubernetes' stabilization window.
-const DEFAULT_DOWN_AFTER: Duration = Duration::from_secs(5 * 60);
-/// The autoscaler remembers its results for this long at most.
-const DOWN_AFTER_MAX: Duration = Duration::from_secs(60 * 60);
-/// Bounds the tasks that a mistyped label creates.
-const REPLICAS_MAX: u64 = 100_000;
 
 /// The autoscaling of a service. It has a CPU target, a query, or both.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AutoscalePolicy {
-    /// At least 1.
+    /// The fewest replicas; at least 1.
     pub min: u64,
-    /// At least `min`.
+    /// The most replicas; at least `min`.
     pub max: u64,
-    /// What each task should use; more than 0.
+    /// The CPU that each task should use; more than 0.
     pub nano_cpus: Option<u64>,
-    /// A query in PromQL, and the part of its result for each task, which is more than 0.
-    pub query: Option<(String, f64)>,
+    /// The query for the load of the whole service.
+    pub query: Option<LoadQuery>,
     /// How long fewer tasks must be enough before any is removed.
     pub down_after: Duration,
 }
 
-impl AutoscalePolicy {
-    /// `None` for a service without autoscaling.
-    pub fn of(spec: &ServiceSpec) -> Result<Option<AutoscalePolicy>, InvalidLabel> {
-        let Some(max) = labels::read(spec, AUTOSCALE_MAX, count)? else { return Ok(None) };
-        if replicas(spec).is_none() {
-            return Err(InvalidLabel::new(
-                AUTOSCALE_MAX,
-                "it applies only to replicated services; remove it",
-            ));
+/// A Prometheus query for the load of a service.
+#[derive(Clone, Debug, PartialEq)]
+pub struct LoadQuery {
+    /// The query, in PromQL.
+    pub text: String,
+    /// The part of the result that each task should take; more than 0.
+    pub target: f64,
+}
+
+impl ServiceSettings<'_> {
+    /// How the service is autoscaled; `None` if it is not.
+    pub fn autoscale_policy(&self) -> Result<Option<AutoscalePolicy>, InvalidLabel> {
+        let Some(max) = self.autoscale_max.checked()? else { return Ok(None) };
+        if replicas(self.spec).is_none() {
+            let why = "it applies only to replicated services; remove it";
+            return Err(self.autoscale_max.invalid(why));
         }
-        let min = labels::read(spec, AUTOSCALE_MIN, count)?.unwrap_or(1);
+        let min = self.autoscale_min.or_default()?;
         if min > max {
-            return Err(InvalidLabel::new(
-                AUTOSCALE_MIN,
-                format!("write at most the value of {AUTOSCALE_MAX}"),
-            ));
+            let why = format!("write at most the value of {AUTOSCALE_MAX}");
+            return Err(self.autoscale_min.invalid(why));
         }
-        let down_after =
-            labels::duration(spec, AUTOSCALE_DOWN_AFTER)?.unwrap_or(DEFAULT_DOWN_AFTER);
-        if down_after > DOWN_AFTER_MAX {
-            return Err(InvalidLabel::new(AUTOSCALE_DOWN_AFTER, "write at most 1h"));
-        }
-        let (nano_cpus, query) =
-            (labels::read(spec, AUTOSCALE_CPU, |text| cpu_target(spec, text))?, query(spec)?);
+        let down_after = self.autoscale_down_after.or_default()?;
+        let (nano_cpus, query) = (nano_cpus(self)?, query(self)?);
         if nano_cpus.is_none() && query.is_none() {
-            return Err(InvalidLabel::new(
-                AUTOSCALE_MAX,
-                format!("also set {AUTOSCALE_CPU}, or {AUTOSCALE_QUERY}"),
-            ));
+            let why = format!("also set {AUTOSCALE_CPU}, or {AUTOSCALE_QUERY}");
+            return Err(self.autoscale_max.invalid(why));
         }
         Ok(Some(AutoscalePolicy { min, max, nano_cpus, query, down_after }))
     }
+}
 
+impl AutoscalePolicy {
     /// The nearest count within the limits. A service that was scaled to 0 stays stopped.
     pub fn limit(&self, replicas: u64) -> u64 {
         if replicas == 0 { 0 } else { replicas.clamp(self.min, self.max) }
@@ -80,9 +76,8 @@ pub fn replicas(spec: &ServiceSpec) -> Option<u64> {
 
 /// Gives an autoscaled spec the `current` replicas in place of its own, within its limits. Deployments and rollbacks do that.
 pub fn keep_replicas(spec: &mut ServiceSpec, current: Option<u64>) {
-    if let (Ok(Some(policy)), Some(Mode::Replicated(mode))) =
-        (AutoscalePolicy::of(spec), &mut spec.mode)
-    {
+    let policy = ServiceSettings::of(spec).autoscale_policy();
+    if let (Ok(Some(policy)), Some(Mode::Replicated(mode))) = (policy, &mut spec.mode) {
         mode.replicas = policy.limit(current.unwrap_or(mode.replicas));
     }
 }
@@ -105,49 +100,32 @@ pub fn ignored_replicas(stored: &ServiceSpec, sent: &ServiceSpec) -> Option<Stri
     ))
 }
 
-fn count(text: &str) -> Result<u64, String> {
-    let count = text.parse().ok().filter(|count| (1..=REPLICAS_MAX).contains(count));
-    count.ok_or_else(|| format!("write a number of replicas from 1 to {REPLICAS_MAX}"))
-}
-
-fn positive(text: &str) -> Option<f64> {
-    text.trim().parse().ok().filter(|number: &f64| number.is_normal() && *number > 0.0)
-}
-
-/// A share is of the reservation, else of the limit.
-fn cpu_target(spec: &ServiceSpec, text: &str) -> Result<u64, String> {
-    let form = "write a share of the reserved CPU such as 70%, or CPUs such as 0.5";
-    let Some(percent) = text.strip_suffix('%') else {
-        return match positive(text).ok_or(form)? {
-            // More likely a share that lacks its sign.
-            cpus if cpus >= 20.0 => Err(format!("{form}; did you mean {cpus}%?")),
-            cpus => Ok(((cpus * 1e9).round() as u64).max(1)),
-        };
+/// The CPU target as an amount. A share is of the reservation, or else of the limit.
+fn nano_cpus(settings: &ServiceSettings<'_>) -> Result<Option<u64>, InvalidLabel> {
+    let share = match settings.autoscale_cpu.checked()? {
+        None => return Ok(None),
+        Some(CpuTarget::NanoCpus(amount)) => return Ok(Some(amount)),
+        Some(CpuTarget::Share(share)) => share,
     };
-    let share = positive(percent).ok_or(form)? / 100.0;
-    let resources = spec.task.as_ref().and_then(|task| task.resources.as_ref());
+    let resources = settings.spec.task.as_ref().and_then(|task| task.resources.as_ref());
     let mut amounts = resources
         .into_iter()
         .flat_map(|resources| resources.reservations.iter().chain(&resources.limits));
-    let base = amounts.find(|amount| amount.nano_cpus > 0);
-    let base =
-        base.ok_or("a share needs a CPU reservation or limit; set one, or write CPUs such as 0.5")?;
-    Ok(((base.nano_cpus as f64 * share).round() as u64).max(1))
+    let base = amounts.find(|amount| amount.nano_cpus > 0).ok_or_else(|| {
+        let why = "a share needs a CPU reservation or limit; set one, or write CPUs such as 0.5";
+        settings.autoscale_cpu.invalid(why)
+    })?;
+    Ok(Some(((base.nano_cpus as f64 * share).round() as u64).max(1)))
 }
 
-fn query(spec: &ServiceSpec) -> Result<Option<(String, f64)>, InvalidLabel> {
-    let target = labels::read(spec, AUTOSCALE_TARGET, |text| {
-        positive(text).ok_or_else(|| "write a number above 0".to_owned())
-    })?;
-    match (labels::text(spec, AUTOSCALE_QUERY), target) {
+fn query(settings: &ServiceSettings<'_>) -> Result<Option<LoadQuery>, InvalidLabel> {
+    match (settings.autoscale_query.get(), settings.autoscale_target.checked()?) {
         (None, _) => Ok(None),
-        (Some(query), Some(target)) if !query.is_empty() => Ok(Some((query.to_owned(), target))),
-        (Some(_), _) => Err(InvalidLabel::new(
-            AUTOSCALE_QUERY,
-            format!(
-                "write a query for the load of the whole service, and the load for each task in {AUTOSCALE_TARGET}"
-            ),
-        )),
+        (Some(text), Some(target)) if !text.is_empty() => Ok(Some(LoadQuery { text, target })),
+        (Some(_), _) => Err(settings.autoscale_query.invalid(format!(
+            "write a query for the load of the whole service, and the load for each task in \
+             {AUTOSCALE_TARGET}"
+        ))),
     }
 }
 
@@ -183,7 +161,8 @@ mod tests {
             ("max=2 query=up target=0", "above 0"),
             ("max=2 cpu=1 down-after=2h", "at most 1h"),
         ] {
-            let error = AutoscalePolicy::of(&spec(1, labels)).unwrap_err().to_string();
+            let error =
+                ServiceSettings::of(&spec(1, labels)).autoscale_policy().unwrap_err().to_string();
             assert!(error.contains(expected), "{labels}: {error}");
         }
     }
@@ -201,7 +180,10 @@ mod tests {
                 task: Some(TaskSpec { resources, ..Default::default() }.into()),
                 ..spec(1, "max=2 cpu=50%")
             };
-            assert_eq!(AutoscalePolicy::of(&spec).unwrap().unwrap().nano_cpus, Some(expected));
+            assert_eq!(
+                ServiceSettings::of(&spec).autoscale_policy().unwrap().unwrap().nano_cpus,
+                Some(expected)
+            );
         }
     }
 

@@ -2,22 +2,18 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use skep_proto::{lost_nodes::NodeShare, swarmkit::ServiceSpec};
+use skep_proto::lost_nodes::NodeShare;
 
 use crate::{
-    labels::{
-        self, CANARY, CANARY_MAX, CANARY_MIN, CANARY_PROMOTE_AFTER, CANARY_QUERY, InvalidLabel,
-    },
+    labels::{CANARY_MAX, CANARY_MIN, InvalidLabel},
     service::is_job_spec,
+    settings::ServiceSettings,
 };
-
-/// More steps than anybody promotes.
-const STEPS_MAX: usize = 20;
 
 /// The canary updates of a service.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CanaryPolicy {
-    /// At least one.
+    /// There is at least one step.
     steps: Vec<NodeShare>,
     /// How long the canaries of a step must be healthy until they are promoted; `None` if the operator does that.
     pub promote_after: Option<Duration>,
@@ -28,24 +24,26 @@ pub struct CanaryPolicy {
 /// A Prometheus query, and the results that pass.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Gate {
-    /// In PromQL.
+    /// The query, in PromQL.
     pub query: String,
-    /// Each result must be in it.
+    /// The range that each result must be in.
     pub range: RangeInclusive<f64>,
 }
 
-impl CanaryPolicy {
-    /// `None` for a service without canaries.
-    pub fn of(spec: &ServiceSpec) -> Result<Option<CanaryPolicy>, InvalidLabel> {
-        let promote_after = labels::duration(spec, CANARY_PROMOTE_AFTER)?;
-        let gate = gate(spec)?;
-        let Some(steps) = labels::read(spec, CANARY, steps)? else { return Ok(None) };
-        if is_job_spec(spec) {
-            return Err(InvalidLabel::new(CANARY, "it does not apply to jobs; remove it"));
+impl ServiceSettings<'_> {
+    /// How the service's canary updates run; `None` if it has none.
+    pub fn canary_policy(&self) -> Result<Option<CanaryPolicy>, InvalidLabel> {
+        let promote_after = self.canary_promote_after.checked()?;
+        let gate = gate(self)?;
+        let Some(steps) = self.canary.checked()? else { return Ok(None) };
+        if is_job_spec(self.spec) {
+            return Err(self.canary.invalid("it does not apply to jobs; remove it"));
         }
         Ok(Some(CanaryPolicy { steps, promote_after, gate }))
     }
+}
 
+impl CanaryPolicy {
     /// The number of steps.
     pub fn steps(&self) -> u32 {
         self.steps.len() as u32
@@ -63,54 +61,30 @@ impl CanaryPolicy {
     }
 }
 
-fn steps(text: &str) -> Result<Vec<NodeShare>, String> {
-    let form = "write a number of tasks such as 1, or ascending steps such as 10%,50%";
-    let steps: Result<Vec<NodeShare>, _> =
-        text.split(',').take(STEPS_MAX + 1).map(str::parse).collect();
-    let steps = steps.map_err(|_| form)?;
-    let descends = |pair: &[NodeShare]| match *pair {
-        [NodeShare::Count(first), NodeShare::Count(second)] => first >= second,
-        [NodeShare::Percent(first), NodeShare::Percent(second)] => first >= second,
-        _ => false,
-    };
-    if steps.len() > STEPS_MAX {
-        Err(format!("write at most {STEPS_MAX} steps"))
-    } else if steps.contains(&NodeShare::Percent(100)) {
-        Err("leave 100% out: all tasks follow after the last step".to_owned())
-    } else if steps.iter().any(|step| step.of(100) == 0) || steps.windows(2).any(descends) {
-        Err(form.to_owned())
-    } else {
-        Ok(steps)
-    }
-}
-
-fn gate(spec: &ServiceSpec) -> Result<Option<Gate>, InvalidLabel> {
-    let number = |text: &str| {
-        let number = text.parse().ok().filter(|number: &f64| number.is_finite());
-        number.ok_or_else(|| "write a number such as 0.01".to_owned())
-    };
-    let (min, max) =
-        (labels::read(spec, CANARY_MIN, number)?, labels::read(spec, CANARY_MAX, number)?);
-    let Some(query) = labels::text(spec, CANARY_QUERY) else { return Ok(None) };
+fn gate(settings: &ServiceSettings<'_>) -> Result<Option<Gate>, InvalidLabel> {
+    let (min, max) = (settings.canary_min.checked()?, settings.canary_max.checked()?);
+    let Some(query) = settings.canary_query.get() else { return Ok(None) };
     let range = min.unwrap_or(f64::NEG_INFINITY)..=max.unwrap_or(f64::INFINITY);
     if query.is_empty() || min.or(max).is_none() {
         let why = format!(
             "write a query that returns a number, and its limit in {CANARY_MAX} or {CANARY_MIN}"
         );
-        return Err(InvalidLabel::new(CANARY_QUERY, why));
+        return Err(settings.canary_query.invalid(why));
     }
     if range.is_empty() {
-        return Err(InvalidLabel::new(
-            CANARY_MIN,
-            format!("write at most the value of {CANARY_MAX}"),
-        ));
+        return Err(settings
+            .canary_min
+            .invalid(format!("write at most the value of {CANARY_MAX}")));
     }
-    Ok(Some(Gate { query: query.to_owned(), range }))
+    Ok(Some(Gate { query, range }))
 }
 
 #[cfg(test)]
 mod tests {
+    use skep_proto::swarmkit::ServiceSpec;
+
     use super::*;
+    use crate::labels::CANARY;
 
     #[test]
     fn a_step_never_has_more_than_its_share_but_at_least_one_canary() {
@@ -122,19 +96,12 @@ mod tests {
             ("3", 2, vec![2]),
             ("1", 0, vec![0]),
         ] {
-            let policy =
-                CanaryPolicy { steps: steps(text).unwrap(), promote_after: None, gate: None };
+            let mut spec = ServiceSpec::default();
+            spec.annotations.get_or_insert_default().labels.insert(CANARY.into(), text.into());
+            let policy = ServiceSettings::of(&spec).canary_policy().unwrap().unwrap();
             let found: Vec<usize> =
                 (0..policy.steps()).map(|step| policy.canaries(step, tasks)).collect();
             assert_eq!(found, expected, "{text}");
-        }
-    }
-
-    #[test]
-    fn wrong_steps_are_refused() {
-        for text in ["", "0", "0%", "true", "-1", "1,", "2,1", "50%,50%", "10%,100%", "101%", "0.5"]
-        {
-            assert!(steps(text).is_err(), "{text}");
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use skep_input::InvalidValue;
 use skep_proto::{
     dead_managers::DEAD_AFTER_LABEL,
     prost_types::Timestamp,
@@ -34,18 +35,18 @@ pub const DEAD_MANAGER_AFTER_MIN: Duration = Duration::from_secs(30);
 
 /// How long a manager must have been unreachable before it is demoted: [`DEAD_AFTER_LABEL`]. `None` for never. The error says
 /// what to write instead.
-pub fn dead_manager_after(spec: &ClusterSpec) -> Result<Option<Duration>, String> {
+pub fn dead_manager_after(spec: &ClusterSpec) -> Result<Option<Duration>, InvalidValue> {
     let labels = spec.annotations.as_ref().map(|annotations| &annotations.labels);
     let Some(text) = labels.and_then(|labels| labels.get(DEAD_AFTER_LABEL)) else {
         return Ok(None);
     };
-    let after = skep_input::duration::duration(text.trim()).map_err(|error| error.to_string())?;
+    let after = crate::labels::duration(text.trim())?;
     match after {
         Duration::ZERO => Ok(None),
-        after if after < DEAD_MANAGER_AFTER_MIN => Err(format!(
+        after if after < DEAD_MANAGER_AFTER_MIN => Err(InvalidValue::new(format!(
             "{text} is too short: write at least {}s, so that a manager that restarts is not taken for dead, or 0 for never",
             DEAD_MANAGER_AFTER_MIN.as_secs()
-        )),
+        ))),
         after => Ok(Some(after)),
     }
 }
@@ -97,7 +98,7 @@ mod tests {
         assert_eq!([after("0"), after("0s")], [Ok(None), Ok(None)]);
         assert_eq!(after(" 30s "), Ok(Some(DEAD_MANAGER_AFTER_MIN)));
         assert_eq!(after("24h"), Ok(Some(Duration::from_secs(86_400))));
-        assert!(after("29s").unwrap_err().contains("at least 30s"));
+        assert!(after("29s").unwrap_err().to_string().contains("at least 30s"));
         assert!(after("soon").is_err());
     }
 }

@@ -19,6 +19,7 @@ pub mod node;
 pub mod ports;
 pub mod quote;
 pub mod service;
+pub mod settings;
 pub mod sticky;
 pub mod task;
 pub mod task_source;

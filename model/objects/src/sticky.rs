@@ -9,14 +9,15 @@ use skep_store::Tables;
 
 use crate::{
     cluster::{self, STICKY_DEFAULT_LABEL},
-    labels::{self, InvalidLabel},
+    labels,
     node::machines,
+    settings::ServiceSettings,
     task_source::TaskSource,
 };
 
-/// What the label of the service says.
-pub fn label(spec: &ServiceSpec) -> Result<Option<bool>, InvalidLabel> {
-    labels::read(spec, labels::STICKY, labels::boolean)
+/// The value of `skep.sticky`; `None` if it is absent or invalid.
+pub fn label(spec: &ServiceSpec) -> Option<bool> {
+    ServiceSettings::of(spec).sticky.get()
 }
 
 /// Whether the service is sticky.
@@ -32,14 +33,14 @@ pub fn is_sticky_slot(tables: &Tables, source: TaskSource<'_>) -> bool {
     let cluster = || cluster::get(tables).map(|cluster| &**cluster);
     is_sticky(tables, service)
         || source.is_previous()
-            && service.spec.as_ref().is_some_and(|spec| label(spec) != Ok(Some(false)))
+            && service.spec.as_ref().is_some_and(|spec| label(spec) != Some(false))
             && source.spec().is_some_and(|spec| is_sticky_in(cluster, spec))
 }
 
 /// Whether a service with this spec is sticky in this cluster. The tasks of global services have their nodes anyway.
 pub fn is_sticky_in<'c>(cluster: impl FnOnce() -> Option<&'c Cluster>, spec: &ServiceSpec) -> bool {
     match (label(spec), &spec.mode) {
-        (Ok(Some(is_sticky)), Some(Mode::Replicated(_) | Mode::ReplicatedJob(_))) => is_sticky,
+        (Some(is_sticky), Some(Mode::Replicated(_) | Mode::ReplicatedJob(_))) => is_sticky,
         (_, Some(Mode::Replicated(_))) => {
             spec_needs_local_data(spec) && cluster::is_on(cluster(), STICKY_DEFAULT_LABEL)
         }
@@ -56,7 +57,7 @@ pub fn may_lose_data(tables: &Tables, spec: &ServiceSpec) -> bool {
         |text: &String| required_role(text).is_some() || Form::Role.translate(text).is_some();
     matches!(spec.mode, Some(Mode::Replicated(_)))
         && spec_needs_local_data(spec)
-        && label(spec) == Ok(None)
+        && !ServiceSettings::of(spec).sticky.is_set()
         && !cluster::is_on(cluster::get(tables).map(|cluster| &**cluster), STICKY_DEFAULT_LABEL)
         && constraints.all(is_of_role)
         && machines(tables).nth(1).is_some()
@@ -64,7 +65,7 @@ pub fn may_lose_data(tables: &Tables, spec: &ServiceSpec) -> bool {
 
 /// Keeps a service sticky when it returns to a spec from before it was. A rollback must not move it away from its data.
 pub fn keep_label(current: &ServiceSpec, restored: &mut ServiceSpec) {
-    if label(current) == Ok(Some(true)) && label(restored) != Ok(Some(true)) {
+    if label(current) == Some(true) && label(restored) != Some(true) {
         let labels = &mut restored.annotations.get_or_insert_default().labels;
         labels.insert(labels::STICKY.to_owned(), "true".to_owned());
     }

@@ -9,10 +9,11 @@ use skep_proto::{
 use crate::{
     labels,
     quote::bare,
-    service::{drain_delay, starts_first},
+    service::starts_first,
+    settings::{self, SETTINGS, ServiceSettings, Setting},
 };
 
-/// Unknown labels that are named.
+/// The most unknown labels that get a warning.
 const UNKNOWN_MAX: usize = 10;
 
 /// Only so many characters of a label are compared with the known ones.
@@ -25,11 +26,12 @@ pub const MAY_LOSE_DATA: &str = "a task may start on another node, without its l
 /// The warnings that follow from the spec alone.
 pub fn of_spec(spec: &ServiceSpec) -> Vec<String> {
     let mut warnings: Vec<String> = unknown_labels(spec).take(UNKNOWN_MAX).collect();
-    warnings.extend(labels::ALL.into_iter().filter_map(|label| without_effect(spec, label)));
+    warnings.extend(SETTINGS.iter().filter_map(|setting| without_effect(spec, setting)));
     warnings.extend(two_writers(spec));
     warnings.extend(role_without_socket(spec));
     let is_single = matches!(spec.mode, Some(Mode::Replicated(mode)) if mode.replicas == 1);
-    if is_single && !starts_first(spec) && drain_delay(spec).is_ok_and(|delay| delay.is_some()) {
+    let is_delayed = matches!(ServiceSettings::of(spec).leaving_time(), Ok(Some(_)));
+    if is_single && !starts_first(spec) && is_delayed {
         warnings.push(format!(
             "with one replica and the update order stop-first, {} only makes each outage longer; use start-first or more replicas",
             labels::DRAIN_DELAY
@@ -46,12 +48,13 @@ fn unknown_labels(spec: &ServiceSpec) -> impl Iterator<Item = String> {
             ["skep.", "skep_", "skep-"].iter().any(|ours| start.eq_ignore_ascii_case(ours))
         })
     };
-    keys.filter(is_ours).filter(|key| !labels::ALL.contains(&key.as_str())).map(|key| {
+    keys.filter(is_ours).filter(|key| settings::find(key).is_none()).map(|key| {
         let typed: String =
             key.chars().take(COMPARED_CHARS_MAX).flat_map(char::to_lowercase).collect();
-        let distances =
-            labels::ALL.map(|known| (strsim::damerau_levenshtein(&typed, known), known));
-        match distances.into_iter().min().filter(|(distance, known)| distance * 3 <= known.len()) {
+        let distances = SETTINGS
+            .iter()
+            .map(|known| (strsim::damerau_levenshtein(&typed, known.label), known.label));
+        match distances.min().filter(|(distance, known)| distance * 3 <= known.len()) {
             Some((_, known)) => {
                 format!("label {} is unknown and has no effect; did you mean {known}?", bare(key))
             }
@@ -60,15 +63,11 @@ fn unknown_labels(spec: &ServiceSpec) -> impl Iterator<Item = String> {
     })
 }
 
-/// A label of the containers instead of the service, or one whose main label is missing.
-fn without_effect(spec: &ServiceSpec, label: &str) -> Option<String> {
+/// Warns of a label that is on the container instead of the service, or lacks the one it needs.
+fn without_effect(spec: &ServiceSpec, setting: &Setting) -> Option<String> {
+    let label = setting.label;
     if labels::text(spec, label).is_some() {
-        let main = match label.rsplit_once('.')?.0 {
-            _ if label == labels::AUTOSCALE_TARGET => labels::AUTOSCALE_QUERY,
-            "skep.autoscale" => labels::AUTOSCALE_MAX,
-            main if labels::ALL.contains(&main) => main,
-            _ => return None,
-        };
+        let main = setting.needs?;
         return labels::text(spec, main)
             .is_none()
             .then(|| format!("label {label} has no effect without {main}"));

@@ -1,9 +1,14 @@
 //! Warnings about a spec that was sent.
 
 use skep_ctl_base::{connect::Connection, errors::one_line, objects::Stored as _};
-use skep_objects::{labels, sticky, warnings::of_spec};
+use skep_objects::{
+    labels,
+    settings::{SETTINGS, Since},
+    sticky,
+    warnings::of_spec,
+};
 use skep_proto::{
-    skep::ListRunsRequest,
+    skep::{ListMovesRequest, ListRunsRequest},
     swarmkit::{Service, ServiceSpec, service_spec::Mode},
 };
 use tonic::Code;
@@ -15,7 +20,7 @@ pub async fn print(connection: &Connection, service: &Service) {
         .iter()
         .flat_map(of_spec)
         .for_each(|warning| eprintln!("Warning: {}", one_line(&warning)));
-    let is_sticky = |spec: &ServiceSpec| sticky::label(spec) == Ok(Some(true));
+    let is_sticky = |spec: &ServiceSpec| sticky::label(spec) == Some(true);
     let had_no_tasks = |spec: &ServiceSpec| matches!(spec.mode, Some(Mode::Replicated(mode)) if mode.replicas == 0);
     if service.spec.as_ref().is_some_and(is_sticky)
         && service.previous_spec.as_ref().is_some_and(|old| !is_sticky(old) && had_no_tasks(old))
@@ -25,21 +30,37 @@ pub async fn print(connection: &Connection, service: &Service) {
             "Warning: {name} had no task that shows the node of its data; name it with 'skep service release --to NODE {name}.1'"
         );
     }
-    let used: Vec<&str> =
-        labels::FEATURES.into_iter().filter(|label| labels::has(service, label)).collect();
-    if used.is_empty() {
-        return;
+    let mut ignored = Vec::new();
+    for since in [Since::Moves, Since::Workloads] {
+        let used: Vec<&str> = SETTINGS
+            .iter()
+            .filter(|setting| setting.since == since && !setting.without_skep.is_empty())
+            .map(|setting| setting.label)
+            .filter(|label| labels::has(service, label))
+            .collect();
+        if !used.is_empty() && leader_predates(connection, since).await {
+            ignored.extend(used);
+        }
     }
-    let probe = connection.request(ListRunsRequest::default());
-    if connection
-        .workloads()
-        .list_runs(probe)
-        .await
-        .is_err_and(|status| status.code() == Code::Unimplemented)
-    {
+    if !ignored.is_empty() {
         eprintln!(
             "Warning: the leader is a stock or older manager, and ignores {}; upgrade all managers",
-            used.join(", ")
+            ignored.join(", ")
         );
     }
+}
+
+/// Whether the leader lacks the gRPC service that was released with a setting.
+async fn leader_predates(connection: &Connection, since: Since) -> bool {
+    let error = match since {
+        Since::Moves => {
+            let probe = connection.request(ListMovesRequest::default());
+            connection.moves().list_moves(probe).await.err()
+        }
+        Since::Workloads => {
+            let probe = connection.request(ListRunsRequest::default());
+            connection.workloads().list_runs(probe).await.err()
+        }
+    };
+    error.is_some_and(|status| status.code() == Code::Unimplemented)
 }

@@ -1,8 +1,9 @@
 //! Labels that Skep, Docker or a proxy act on.
 
 use skep_objects::{
-    labels::{ALL, API_ROLE, AUTOSCALE_QUERY, CANARY_QUERY, STACK},
+    labels::{API_ROLE, AUTOSCALE_QUERY, CANARY_QUERY, STACK},
     quote::bare,
+    settings,
 };
 use skep_proto::swarmkit::{Annotations, ServiceSpec};
 
@@ -28,7 +29,7 @@ impl Checker<'_> {
         for (key, value) in of_service.chain(of_container) {
             let what = format!("the label {}", bare(key));
             never(key == STACK && value != self.stack, "the label of another stack")?;
-            never(is_reserved(key) && !ALL.contains(&key.as_str()), &what)?;
+            never(is_reserved(key) && settings::find(key).is_none(), &what)?;
             self.needs_feature(key == API_ROLE, Feature::Discovery, &what)?;
             self.needs_feature(
                 key == CANARY_QUERY || key == AUTOSCALE_QUERY,

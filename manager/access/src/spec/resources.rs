@@ -1,6 +1,6 @@
 //! How many tasks a service has, how large they are, and where they run.
 
-use skep_objects::{autoscale::AutoscalePolicy, quote::bare};
+use skep_objects::{quote::bare, settings::ServiceSettings};
 use skep_proto::{
     role_constraint::required_role,
     swarmkit::{NodeRole, ServiceSpec, TaskSpec, service_spec::Mode},
@@ -24,7 +24,11 @@ pub(crate) fn replicas(spec: &ServiceSpec) -> u64 {
 
 impl Checker<'_> {
     pub(super) fn replicas(&self, spec: &ServiceSpec) -> Checked {
-        let autoscaled = AutoscalePolicy::of(spec).ok().flatten().map_or(0, |policy| policy.max);
+        let autoscaled = ServiceSettings::of(spec)
+            .autoscale_policy()
+            .ok()
+            .flatten()
+            .map_or(0, |policy| policy.max);
         match (replicas(spec).max(autoscaled), self.policy.replicas_max()) {
             (count, max) if count <= max => Ok(()),
             (count, max) => self.lacks(

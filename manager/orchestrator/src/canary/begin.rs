@@ -1,6 +1,6 @@
 //! Whether a new spec starts a canary update, continues one, or ends one.
 
-use skep_objects::canary::CanaryPolicy;
+use skep_objects::settings::ServiceSettings;
 use skep_proto::{
     prost_types::Timestamp,
     skep::Canary,
@@ -29,7 +29,7 @@ pub fn begin(
     now: Timestamp,
 ) -> Result<Option<Canary>, PortsChange> {
     let (Some(old_spec), Some(spec)) = (&old.spec, &new.spec) else { return Ok(None) };
-    let Ok(Some(policy)) = CanaryPolicy::of(spec) else { return Ok(None) };
+    let Ok(Some(policy)) = ServiceSettings::of(spec).canary_policy() else { return Ok(None) };
     let running = skep_resources::canary::get(tables, old);
     if running.is_none() && has_same_containers(&old_spec.task, &spec.task) {
         return Ok(None);

@@ -12,7 +12,9 @@ pub(crate) mod slots;
 
 use std::sync::Arc;
 
-use skep_objects::{canary::CanaryPolicy, cron::as_job, task_source::TaskSource};
+use skep_objects::{
+    canary::CanaryPolicy, cron::as_job, settings::ServiceSettings, task_source::TaskSource,
+};
 use skep_proto::{
     canary::STEP_MESSAGE,
     skep::Canary,
@@ -44,7 +46,10 @@ impl CanaryUpdate {
     /// The canary update of a service.
     pub fn of(tables: &Tables, service: &Service) -> Option<CanaryUpdate> {
         let record = skep_resources::canary::get(tables, service)?;
-        Some(CanaryUpdate { record, policy: CanaryPolicy::of(service.spec.as_ref()?).ok()?? })
+        Some(CanaryUpdate {
+            record,
+            policy: ServiceSettings::of_service(service).canary_policy().ok()??,
+        })
     }
 
     /// How many slots are canaries at this step.

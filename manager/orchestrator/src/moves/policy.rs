@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use skep_objects::{
-    service::max_unavailable,
+    settings::ServiceSettings,
     task::{ended_by_itself, is_alive, state},
 };
 use skep_proto::{
@@ -79,7 +79,7 @@ pub(crate) struct MovePolicy {
 impl MovePolicy {
     pub(crate) fn of(service: &Service) -> MovePolicy {
         let plan = UpdatePlan::of(service);
-        let label = service.spec.as_ref().and_then(|spec| max_unavailable(spec).ok().flatten());
+        let label = ServiceSettings::of_service(service).max_unavailable.get();
         let replicas = usize::try_from(replicas(service).unwrap_or(0)).unwrap_or(usize::MAX);
         let at_once = label.map_or(plan.parallelism, |share| share.of(replicas));
         MovePolicy {

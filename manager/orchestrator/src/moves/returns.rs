@@ -7,7 +7,7 @@ use std::{
 };
 
 use skep_ca::Clock;
-use skep_objects::service::rebalances_on_return;
+use skep_objects::settings::ServiceSettings;
 use skep_proto::{
     ids::{NodeId, ServiceId},
     local_data::needs_local_data,
@@ -105,8 +105,7 @@ pub async fn rebalance_on_return(store: Store, clock: Clock) {
 async fn spread_evenly(store: &Store, now: SystemTime) {
     let view = store.view();
     let labelled = |service: &&Arc<Service>| {
-        service.spec.as_ref().is_some_and(|spec| rebalances_on_return(spec) == Ok(true))
-            && !needs_local_data(service)
+        ServiceSettings::of_service(service).rebalance.get().is_some() && !needs_local_data(service)
     };
     let services: Vec<ServiceId> =
         view.all::<Service>().filter(labelled).filter_map(|s| s.id.parse().ok()).collect();

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use skep_objects::{
-    service::{is_global, max_unavailable},
+    service::is_global,
+    settings::ServiceSettings,
     task::{has_ended, is_wanted, state},
     task_source::TaskSource,
 };
@@ -108,8 +109,8 @@ fn assert_enough_run(tables: &Tables, moved: &Task) {
         .map(|task| task.slot)
         .collect();
     let away = mode.replicas.saturating_sub(slots.len() as u64);
-    let allowed = match (max_unavailable(spec), spec.update) {
-        (Ok(Some(share)), _) => share.of(mode.replicas as usize) as u64,
+    let allowed = match (ServiceSettings::of(spec).max_unavailable.get(), spec.update) {
+        (Some(share), _) => share.of(mode.replicas as usize) as u64,
         (_, Some(update)) if update.parallelism == 0 => u64::MAX,
         (_, Some(update)) => update.parallelism,
         (_, None) => 1,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use skep_objects::service::{drain_delay, starts_first};
+use skep_objects::{service::starts_first, settings::ServiceSettings};
 use skep_proto::{
     canary::ABORTED_MESSAGE,
     swarmkit::{
@@ -66,7 +66,7 @@ impl UpdatePlan {
         }
         // The old task is still there while it is leaving, so its slot counts for the parallelism.
         if plan.start_first {
-            let leaving = service.spec.as_ref().and_then(|spec| drain_delay(spec).ok()?);
+            let leaving = ServiceSettings::of_service(service).leaving_time().ok().flatten();
             plan.delay = plan.delay.max(leaving.unwrap_or_default());
         }
         plan

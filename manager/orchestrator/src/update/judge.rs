@@ -9,7 +9,7 @@ use std::{
 use skep_input::duration::duration_text;
 use skep_objects::{
     canary::Gate,
-    service::{drain_delay, progress_deadline},
+    settings::ServiceSettings,
     task::{ended_by_itself, id, is_alive, is_on_lost_node, state},
 };
 use skep_proto::{
@@ -197,9 +197,9 @@ impl Judge {
 
     /// The failure of an update that has passed its progress deadline. Configured pauses do not count.
     fn overdue(&self, service: &Service, new: &[&Task], now: Instant) -> Option<Verdict> {
-        let (spec, plan) = (service.spec.as_ref()?, UpdatePlan::of(service));
-        let deadline = progress_deadline(spec).ok()??;
-        let pauses = [plan.delay, plan.monitor, drain_delay(spec).ok()?.unwrap_or_default()];
+        let (settings, plan) = (ServiceSettings::of_service(service), UpdatePlan::of(service));
+        let deadline = settings.update_deadline()?;
+        let pauses = [plan.delay, plan.monitor, settings.leaving_time().ok()?.unwrap_or_default()];
         if now - self.progress?.1 < pauses.into_iter().fold(deadline, Duration::saturating_add) {
             return None;
         }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, pin::Pin, sync::Arc, time::Duration};
 use skep_objects::{
     canary::Gate,
     cluster::{self, PROMETHEUS_URL_LABEL},
-    service::progress_deadline,
+    settings::ServiceSettings,
 };
 use skep_proto::{
     canary::step_message,
@@ -157,8 +157,7 @@ impl Supervisor {
 }
 
 fn is_supervised(service: &Service) -> bool {
-    let has_deadline =
-        || service.spec.as_ref().is_some_and(|spec| matches!(progress_deadline(spec), Ok(Some(_))));
+    let has_deadline = || ServiceSettings::of_service(service).update_deadline().is_some();
     step_message(service).is_some()
         || config::state(service) == UpdateState::Updating && has_deadline()
 }

@@ -7,10 +7,9 @@ use skep_diagnosis::finding::{counted, shortened};
 use skep_input::duration::duration_text;
 use skep_objects::{
     autoscale::{self, AutoscalePolicy},
-    canary::CanaryPolicy,
     cluster, labels, names,
     node::is_lost,
-    service::drain_delay,
+    settings::ServiceSettings,
     sticky::{is_sticky, may_lose_data},
     warnings,
 };
@@ -71,7 +70,7 @@ pub fn of_service(tables: &Tables, service: &Service, now: SystemTime) -> Vec<St
 /// Notes on a service as it would be stored, which replaces `replaced` tasks.
 pub fn of_plan(tables: &Tables, service: &Service, replaced: u64, now: SystemTime) -> Vec<String> {
     let mut notes = of_spec(tables, service, now);
-    let policy = service.spec.as_ref().and_then(|spec| CanaryPolicy::of(spec).ok()?);
+    let policy = ServiceSettings::of_service(service).canary_policy().ok().flatten();
     if let (Some(policy), Some(_), 1..) = (policy, step_message(service), replaced) {
         let steps = counted(policy.steps() as usize, "canary step");
         notes.push(format!(
@@ -94,18 +93,21 @@ fn of_spec(tables: &Tables, service: &Service, now: SystemTime) -> Vec<String> {
             false => format!("it is sticky: slot {}", shortened(&slots)),
         });
     }
-    if let Ok(Some(delay)) = drain_delay(spec) {
+    let settings = ServiceSettings::of(spec);
+    if let Ok(Some(delay)) = settings.leaving_time() {
         notes
             .push(format!("before a planned stop, a task is leaving for {}", duration_text(delay)));
     }
-    notes.extend(AutoscalePolicy::of(spec).ok().flatten().map(|policy| autoscaling(&policy, spec)));
+    notes.extend(
+        settings.autoscale_policy().ok().flatten().map(|policy| autoscaling(&policy, spec)),
+    );
     notes.extend(Policy::of(service).map(|policy| schedule(&policy, now)));
     notes
 }
 
 fn autoscaling(policy: &AutoscalePolicy, spec: &ServiceSpec) -> String {
     let cpu = policy.nano_cpus.map(|target| format!("{:.2} CPUs", target as f64 / 1e9));
-    let query = policy.query.as_ref().map(|(_, target)| format!("{target} of its query"));
+    let query = policy.query.as_ref().map(|query| format!("{} of its query", query.target));
     let targets = Vec::from_iter(cpu.into_iter().chain(query)).join(" and ");
     let stopped =
         if autoscale::replicas(spec) == Some(0) { ", once it is scaled up from 0" } else { "" };

@@ -40,8 +40,8 @@ impl Meter<'_> {
     ) -> Measured {
         let mut results =
             Vec::from_iter(policy.nano_cpus.map(|target| self.cpu(service, target, current)));
-        if let Some((query, target)) = &policy.query {
-            results.push(self.query(query, *target, current).await);
+        if let Some(query) = &policy.query {
+            results.push(self.query(&query.text, query.target, current).await);
         }
         let highest = results.iter().flatten().max().cloned();
         match (highest, results.into_iter().find_map(Result::err)) {

@@ -11,7 +11,10 @@ use std::{collections::BTreeMap, time::Duration};
 use futures::{StreamExt as _, stream};
 use skep_ca::Clock;
 use skep_input::duration::duration_text;
-use skep_objects::autoscale::{AutoscalePolicy, keep_replicas, replicas};
+use skep_objects::{
+    autoscale::{AutoscalePolicy, keep_replicas, replicas},
+    settings::ServiceSettings,
+};
 use skep_orchestrator::MetricQuery;
 use skep_proto::{
     skep::ScaleDecision,
@@ -103,7 +106,7 @@ impl<'s> Scaled<'s> {
         let spec = service.spec.as_ref()?;
         Some(Scaled {
             service,
-            policy: AutoscalePolicy::of(spec).ok()??,
+            policy: ServiceSettings::of(spec).autoscale_policy().ok()??,
             current: replicas(spec).filter(|count| *count > 0)?,
         })
     }

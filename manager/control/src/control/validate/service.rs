@@ -1,20 +1,7 @@
 //! Services.
 
-use skep_objects::{
-    canary::CanaryPolicy,
-    labels::InvalidLabel,
-    service::{
-        SPEC_BYTES_MAX, drain_delay, local_data_error, lost_after, max_unavailable,
-        progress_deadline, rebalances_on_return,
-    },
-    sticky,
-};
-use skep_proto::{
-    local_data::LOCAL_DATA_LABEL,
-    lost_nodes::LOST_AFTER_LABEL,
-    moves::{MAX_UNAVAILABLE_LABEL, REBALANCE_LABEL},
-    swarmkit::{ServiceSpec, service_spec::Mode},
-};
+use skep_objects::{service::SPEC_BYTES_MAX, settings::ServiceSettings};
+use skep_proto::swarmkit::{ServiceSpec, service_spec::Mode};
 
 use super::{
     Checked, annotations::dns_name, at_most, endpoint::endpoint_spec, ensure, refuse, required,
@@ -43,25 +30,10 @@ pub fn service_spec(spec: &Option<ServiceSpec>) -> Checked<&ServiceSpec> {
 
 /// Labels that the managers read.
 fn labels(spec: &ServiceSpec) -> Checked {
-    let wrong = [
-        (LOST_AFTER_LABEL, lost_after(spec).err()),
-        (MAX_UNAVAILABLE_LABEL, max_unavailable(spec).err()),
-        (REBALANCE_LABEL, rebalances_on_return(spec).err()),
-        (LOCAL_DATA_LABEL, local_data_error(spec)),
-    ];
-    let wrong = wrong.into_iter().filter_map(|(label, why)| Some(InvalidLabel::new(label, why?)));
-    let others = [
-        skep_objects::api_role::validate(spec).err(),
-        sticky::label(spec).err(),
-        drain_delay(spec).err(),
-        progress_deadline(spec).err(),
-        CanaryPolicy::of(spec).err(),
-        skep_objects::autoscale::AutoscalePolicy::of(spec).err(),
-        skep_cron::Policy::of_job(spec).err(),
-    ];
-    match wrong.chain(others.into_iter().flatten()).next() {
-        Some(invalid) => refuse(invalid.to_string()),
-        None => Ok(()),
+    let checked = ServiceSettings::of(spec).validate();
+    match checked.and_then(|()| skep_cron::Policy::of_job(spec)) {
+        Ok(_) => Ok(()),
+        Err(invalid) => refuse(invalid.to_string()),
     }
 }
 

@@ -4,7 +4,7 @@ use skep_input::duration::duration_text;
 use skep_objects::{
     cron::is_scheduled,
     names,
-    service::lost_after,
+    settings::ServiceSettings,
     task::{self, is_wanted},
 };
 use skep_orchestrator::{NoRestartReason, empty_slot_reason};
@@ -147,7 +147,7 @@ fn lost_node(tables: &Tables, task: &Task, state: TaskState) -> Option<Reason> {
 fn waited_for(tables: &Tables, task: &Task, node: &Node) -> Option<std::time::Duration> {
     let down = node.status.as_ref().is_some_and(|s| s.state() == node_status::State::Down);
     let service = tables.get_text::<Service>(&task.service_id).filter(|_| down)?;
-    lost_after(service.spec.as_ref()?).ok()?
+    ServiceSettings::of_service(service).lost_after.get()
 }
 
 /// The network in which the node of this task has no address, if that can be why the task does not run.

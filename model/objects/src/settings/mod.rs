@@ -1,0 +1,111 @@
+//! The settings of a service, which are labels.
+//!
+//! `table.rs` describes each setting once. Parsing, validation, warnings, the options of
+//! `skep service create` and `update`, `skep takeover undo` and `docs/labels.md` all come from it.
+
+mod parse;
+mod row;
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::{ops::Bound, sync::LazyLock, time::Duration};
+
+use skep_input::InvalidValue;
+use skep_proto::swarmkit::{Service, ServiceSpec};
+
+pub(crate) use self::table::names;
+pub use self::{
+    parse::{CpuTarget, Overlap},
+    row::{CliOption, Setting, Since, ValueForm},
+    table::{SETTINGS, ServiceSettings},
+};
+use crate::{labels::InvalidLabel, service::is_job_spec};
+
+/// The keys that begin with `skep.`. A slash is the character after the dot.
+const OUR_KEYS: (Bound<&str>, Bound<&str>) = (Bound::Included("skep."), Bound::Excluded("skep/"));
+
+/// The setting with this label.
+pub fn find(label: &str) -> Option<&'static Setting> {
+    SETTINGS.iter().find(|setting| setting.label == label)
+}
+
+impl<'s> ServiceSettings<'s> {
+    /// Parses the labels of a spec. An invalid label does not affect the others.
+    ///
+    /// For a spec without `skep.` labels this is one search in its labels, and allocates nothing.
+    pub fn of(spec: &'s ServiceSpec) -> ServiceSettings<'s> {
+        let mut settings = ServiceSettings::unset(spec);
+        if let Some(annotations) = &spec.annotations {
+            for (label, text) in annotations.labels.range::<str, _>(OUR_KEYS) {
+                settings.set(label, text.trim());
+            }
+        }
+        settings
+    }
+
+    /// Parses the labels of the service's current spec.
+    pub fn of_service(service: &'s Service) -> ServiceSettings<'s> {
+        static EMPTY: LazyLock<ServiceSpec> = LazyLock::new(ServiceSpec::default);
+        ServiceSettings::of(service.spec.as_ref().unwrap_or(&EMPTY))
+    }
+
+    /// How long a task is shown as leaving before a planned stop; `None` if it stops at once.
+    pub fn leaving_time(&self) -> Result<Option<Duration>, InvalidLabel> {
+        let delay = self.drain_delay.checked()?.filter(|delay| !delay.is_zero());
+        if delay.is_some() && is_job_spec(self.spec) {
+            return Err(self.drain_delay.invalid("it does not apply to jobs; remove it"));
+        }
+        Ok(delay)
+    }
+
+    /// How long an update may make no progress; `None` if there is no limit.
+    pub fn update_deadline(&self) -> Option<Duration> {
+        let deadline = if self.canary.is_set() {
+            self.progress_deadline.or_default().ok()
+        } else {
+            self.progress_deadline.get()
+        };
+        deadline.filter(|deadline| !deadline.is_zero())
+    }
+}
+
+/// The value of one setting in a spec: absent, valid or invalid.
+#[derive(Clone, Debug)]
+pub struct Value<T> {
+    setting: &'static Setting,
+    parse: fn(&str) -> Result<T, InvalidValue>,
+    given: Option<Result<T, InvalidValue>>,
+}
+
+impl<T: Clone> Value<T> {
+    /// Whether the spec has the label, even with an invalid value.
+    pub fn is_set(&self) -> bool {
+        self.given.is_some()
+    }
+
+    /// The value; `None` if the label is absent or invalid.
+    pub fn get(&self) -> Option<T> {
+        self.given.as_ref()?.as_ref().ok().cloned()
+    }
+
+    /// The value; `None` if the label is absent.
+    pub fn checked(&self) -> Result<Option<T>, InvalidLabel> {
+        self.given.clone().transpose().map_err(|why| self.invalid(why.to_string()))
+    }
+
+    /// The value, or the table's default if the label is absent.
+    pub fn or_default(&self) -> Result<T, InvalidLabel> {
+        let value = self.given.clone().unwrap_or_else(|| (self.parse)(self.setting.default));
+        value.map_err(|why| self.invalid(why.to_string()))
+    }
+
+    /// An error that names this label. `why` says what to write instead.
+    pub fn invalid(&self, why: impl Into<String>) -> InvalidLabel {
+        InvalidLabel::new(self.setting.label, why)
+    }
+
+    fn set(&mut self, text: &str) {
+        self.given = Some((self.parse)(text));
+    }
+}

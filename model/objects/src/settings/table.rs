@@ -1,0 +1,239 @@
+//! The table of settings. After a change, rewrite `docs/labels.md`:
+//! `SKEP_REWRITE_DOCS=1 cargo test -p skep-objects`.
+//!
+//! A row begins with `CONSTANT = label, field: type = parser`. [`Setting`] explains the columns.
+
+use std::time::Duration;
+
+use skep_proto::{
+    local_data::LOCAL_DATA_LABEL,
+    lost_nodes::{LOST_AFTER_LABEL, NodeShare},
+    moves::{MAX_UNAVAILABLE_LABEL, REBALANCE_LABEL},
+    swarmkit::{Cluster, Service, ServiceSpec},
+};
+
+use super::{
+    CliOption, CpuTarget, Overlap, Setting, Since, Value,
+    ValueForm::{Named, SignedNumber, Switch},
+    parse,
+    row::settings,
+};
+use crate::{cron::is_scheduled, labels::InvalidLabel, service::is_job, sticky::is_sticky_in};
+
+settings! {
+    API_ROLE = "skep.api-role", api_role: () = parse::api_role {
+        help: "Limit a mount of Docker's socket to this role",
+        form: Named("discovery"),
+        without_skep: "get no answers on their Docker socket, and after a restart one with all \
+            rights",
+    }
+
+    STICKY = "skep.sticky", sticky: bool = parse::boolean {
+        help: "Keep each slot on the node that has its data",
+        form: Switch,
+        option: option("sticky", "Placement"),
+        used_if: Some(is_sticky),
+        without_skep: "are not sticky, and a task may start without its data; first add a \
+            constraint on the node",
+    }
+
+    LOCAL_DATA = LOCAL_DATA_LABEL, local_data: () = parse::local_data {
+        help: "Let tasks move without their local data",
+        form: Named("disposable"),
+    }
+
+    LOST_AFTER = LOST_AFTER_LABEL, lost_after: Duration = parse::duration {
+        help: "Time for which a node must be down before its tasks are replaced",
+        form: Named("DURATION"),
+        since: Since::Moves,
+        without_skep: "have their tasks replaced as soon as a node is down",
+    }
+
+    MAX_UNAVAILABLE = MAX_UNAVAILABLE_LABEL, max_unavailable: NodeShare = parse::tasks {
+        help: "Tasks that may be away at a time because they move, in place of the update's \
+            parallelism",
+        form: Named("NUMBER|SHARE"),
+        since: Since::Moves,
+    }
+
+    REBALANCE = REBALANCE_LABEL, rebalance: () = parse::rebalance {
+        help: "Spread the tasks evenly again when nodes have come back",
+        form: Named("on-return"),
+        since: Since::Moves,
+    }
+
+    DRAIN_DELAY = "skep.drain-delay", drain_delay: Duration = parse::drain_delay {
+        help: "Time for which proxies see a task as stopped before a planned stop",
+        form: Named("DURATION"),
+        option: option("drain-delay", "Updates"),
+        validate: Some(|settings| settings.leaving_time().map(drop)),
+        without_skep: "have no drain delay",
+    }
+
+    PROGRESS_DEADLINE = "skep.progress-deadline", progress_deadline: Duration = parse::duration {
+        help: "Fail an update after this time without progress; 0 for never",
+        form: Named("DURATION"),
+        default: "10m",
+        default_when: "with canaries",
+        option: option("progress-deadline", "Updates"),
+        without_skep: "have no progress deadline",
+    }
+
+    CANARY = "skep.canary", canary: Vec<NodeShare> = parse::steps {
+        help: "Hold updates at this many tasks, or at steps such as 10%,50%; '' for no canaries",
+        form: Named("STEPS"),
+        option: option("canary", "Canaries"),
+        validate: Some(canaries),
+        without_skep: "have no canaries, and each restarted task gets the new spec; first \
+            promote or abort those that run",
+    }
+
+    CANARY_PROMOTE_AFTER = "skep.canary.promote-after", canary_promote_after: Duration = parse::duration {
+        help: "Promote each step when its canaries have been healthy for this time",
+        form: Named("DURATION"),
+        option: option("canary-promote-after", "Canaries"),
+        needs: Some(names::CANARY),
+        validate: Some(canaries),
+    }
+
+    CANARY_QUERY = "skep.canary.query", canary_query: String = parse::text {
+        help: "Prometheus query that gates each step",
+        form: Named("QUERY"),
+        option: option("canary-query", "Canaries"),
+        needs: Some(names::CANARY),
+        validate: Some(canaries),
+    }
+
+    CANARY_MIN = "skep.canary.min", canary_min: f64 = parse::number {
+        help: "Lowest result of the query that passes",
+        form: SignedNumber,
+        option: option("canary-min", "Canaries"),
+        needs: Some(names::CANARY),
+        validate: Some(canaries),
+    }
+
+    CANARY_MAX = "skep.canary.max", canary_max: f64 = parse::number {
+        help: "Highest result of the query that passes",
+        form: SignedNumber,
+        option: option("canary-max", "Canaries"),
+        needs: Some(names::CANARY),
+        validate: Some(canaries),
+    }
+
+    AUTOSCALE_MIN = "skep.autoscale.min", autoscale_min: u64 = parse::replicas {
+        help: "Fewest replicas",
+        form: Named("NUMBER"),
+        default: "1",
+        option: option("autoscale-min", "Autoscaling"),
+        needs: Some(names::AUTOSCALE_MAX),
+        validate: Some(autoscaling),
+    }
+
+    AUTOSCALE_MAX = "skep.autoscale.max", autoscale_max: u64 = parse::replicas {
+        help: "Most replicas; turns autoscaling on, and '' off",
+        form: Named("NUMBER"),
+        option: option("autoscale-max", "Autoscaling"),
+        validate: Some(autoscaling),
+        without_skep: "are not autoscaled, and keep their replicas until the next deployment",
+    }
+
+    AUTOSCALE_CPU = "skep.autoscale.cpu", autoscale_cpu: CpuTarget = parse::cpu_target {
+        help: "CPU that each task should use: a share of its reservation such as 70%, or CPUs \
+            such as 0.5",
+        form: Named("SHARE|CPUS"),
+        option: option("autoscale-cpu", "Autoscaling"),
+        needs: Some(names::AUTOSCALE_MAX),
+        validate: Some(autoscaling),
+    }
+
+    AUTOSCALE_QUERY = "skep.autoscale.query", autoscale_query: String = parse::text {
+        help: "Prometheus query for the load of the whole service",
+        form: Named("QUERY"),
+        option: option("autoscale-query", "Autoscaling"),
+        needs: Some(names::AUTOSCALE_MAX),
+        validate: Some(autoscaling),
+    }
+
+    AUTOSCALE_TARGET = "skep.autoscale.target", autoscale_target: f64 = parse::positive_number {
+        help: "Part of the query's result that each task should take",
+        form: Named("NUMBER"),
+        option: option("autoscale-target", "Autoscaling"),
+        needs: Some(names::AUTOSCALE_QUERY),
+        validate: Some(autoscaling),
+    }
+
+    AUTOSCALE_DOWN_AFTER = "skep.autoscale.down-after", autoscale_down_after: Duration = parse::down_after {
+        help: "Time for which the load must be low before tasks are removed",
+        form: Named("DURATION"),
+        default: "5m",
+        option: option("autoscale-down-after", "Autoscaling"),
+        needs: Some(names::AUTOSCALE_MAX),
+        validate: Some(autoscaling),
+    }
+
+    // `skep-cron` parses schedules and time zones, so that only the daemon needs its libraries.
+    CRON = "skep.cron", cron: String = parse::text {
+        help: "Run the job on this schedule, such as '0 3 * * *', and not when it is created or \
+            updated",
+        form: Named("SCHEDULE"),
+        option: option("cron", "Schedule"),
+        used_if: Some(|_, service| is_scheduled(service) && is_job(service)),
+        without_skep: "have no schedule, and run at each update; one that has never run or has \
+            timed out runs at once",
+    }
+
+    CRON_TIME_ZONE = "skep.cron.time-zone", cron_time_zone: String = parse::text {
+        help: "Time zone of the schedule",
+        form: Named("ZONE"),
+        default: "UTC",
+        option: option("cron-time-zone", "Schedule"),
+        needs: Some(names::CRON),
+    }
+
+    CRON_OVERLAP = "skep.cron.overlap", cron_overlap: Overlap = parse::overlap {
+        help: "Action at a due time while a run has not ended",
+        form: Named("skip|replace|queue"),
+        default: "skip",
+        option: option("cron-overlap", "Schedule"),
+        needs: Some(names::CRON),
+    }
+
+    CRON_MAX_LATENESS = "skep.cron.max-lateness", cron_max_lateness: Duration = parse::lateness {
+        help: "Time after a due time in which its run may still start",
+        form: Named("DURATION"),
+        default: "1h",
+        option: option("cron-max-lateness", "Schedule"),
+        needs: Some(names::CRON),
+    }
+
+    CRON_TIMEOUT = "skep.cron.timeout", cron_timeout: Duration = parse::duration {
+        help: "Stop a run after this time",
+        form: Named("DURATION"),
+        option: option("cron-timeout", "Schedule"),
+        needs: Some(names::CRON),
+    }
+
+    CRON_SUSPEND = "skep.cron.suspend", cron_suspend: bool = parse::boolean {
+        help: "Ignore due times; --cron-suspend=false resumes",
+        form: Switch,
+        option: option("cron-suspend", "Schedule"),
+        needs: Some(names::CRON),
+    }
+}
+
+const fn option(long: &'static str, heading: &'static str) -> Option<CliOption> {
+    Some(CliOption { long, heading })
+}
+
+fn canaries(settings: &ServiceSettings<'_>) -> Result<(), InvalidLabel> {
+    settings.canary_policy().map(drop)
+}
+
+fn autoscaling(settings: &ServiceSettings<'_>) -> Result<(), InvalidLabel> {
+    settings.autoscale_policy().map(drop)
+}
+
+/// The cluster's default can make a service sticky without the label.
+fn is_sticky(cluster: &Cluster, service: &Service) -> bool {
+    service.spec.as_ref().is_some_and(|spec| is_sticky_in(|| Some(cluster), spec))
+}

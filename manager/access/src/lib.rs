@@ -24,3 +24,6 @@ pub use refusal::Refusal;
 pub use requests::{Request, spec_to_store};
 pub use scope::Scope;
 pub use targets::Target;
+
+#[cfg(test)]
+mod tests;

@@ -3,6 +3,7 @@
 use std::{fmt, ops::RangeInclusive, path::Path, str::FromStr};
 
 use skep_input::quantities::{cpus_text, memory_bytes, memory_text, nano_cpus};
+use skep_resources::ReadError;
 use skep_store::{Kind, Tables};
 
 /// The longest exception.
@@ -201,17 +202,13 @@ impl fmt::Display for Exception {
 }
 
 /// The exceptions of a stack. Those of a later version allow nothing.
+#[derive(Default)]
 pub(crate) struct Policy(Vec<Exception>);
 
 impl Policy {
-    pub fn of(tables: &Tables, stack: &str) -> Policy {
-        Policy(
-            skep_resources::users::policy(tables, stack)
-                .exceptions
-                .iter()
-                .filter_map(|text| text.parse().ok())
-                .collect(),
-        )
+    pub fn of(tables: &Tables, stack: &str) -> Result<Policy, ReadError> {
+        let stored = skep_resources::users::policy(tables, stack)?;
+        Ok(Policy(stored.exceptions.iter().filter_map(|text| text.parse().ok()).collect()))
     }
 
     /// Whether an exception includes this one.

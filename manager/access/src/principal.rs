@@ -43,7 +43,8 @@ impl Principal {
             }
             Identity::User { name, digest } => (name, digest),
         };
-        let mut user = users::user(tables, name).unwrap_or_default();
+        // Nobody is authenticated yet, so the refusal must not reveal that the user exists.
+        let mut user = users::user(tables, name).ok().flatten().unwrap_or_default();
         let credential = user.credentials.into_iter().find(|own| own.digest.ct_eq(digest).into());
         let credential = credential.ok_or_else(|| {
             refused("the credential is unknown or was revoked; sign in again, or ask for a new one")
@@ -54,7 +55,9 @@ impl Principal {
                 "the credential expired at {expires_at}; sign in again, or ask for a new one"
             )));
         }
-        let groups = credential.groups.iter().filter_map(|group| users::user(tables, group));
+        // A group that cannot be read grants nothing.
+        let groups =
+            credential.groups.iter().filter_map(|group| users::user(tables, group).ok()?);
         user.grants.extend(groups.flat_map(|group| group.grants));
         Ok(Principal {
             name: user.name,

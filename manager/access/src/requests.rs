@@ -172,12 +172,10 @@ fn earlier_spec(
 /// A revision gets the replicas and the registry credentials that the service has now.
 fn restored(scope: &Scope<'_>, request: &skep::RestoreRevisionRequest) -> Result<(), Refusal> {
     let service = as_written(Service::clone(scope.object(Operate, &request.service_id)?));
-    let revision = skep_resources::get::<skep::ServiceRevision>(
-        scope.tables,
-        &[&service.id, &request.number.to_string()],
-    );
+    let revision = skep_resources::revision::get(scope.tables, &service.id, request.number)
+        .map_err(|error| Refusal::Denied(error.to_string()))?;
     let (Some(current), Some(mut spec)) =
-        (&service.spec, revision.ok().flatten().and_then(|revision| revision.spec))
+        (&service.spec, revision.and_then(|revision| revision.spec))
     else {
         return Ok(());
     };

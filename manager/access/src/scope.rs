@@ -99,7 +99,10 @@ impl<'s> Scope<'s> {
     /// Whether the policy of a stack in which it has the permission shares this object.
     pub(crate) fn is_shared<T: Object>(&self, permission: Permission, object: &T) -> bool {
         let mut grants = self.principal.grants.iter().filter(|grant| grant.has(permission));
-        grants.any(|grant| Policy::of(self.tables, &grant.stack).shares(T::KIND, name_of(object)))
+        grants.any(|grant| {
+            Policy::of(self.tables, &grant.stack)
+                .is_ok_and(|policy| policy.shares(T::KIND, name_of(object)))
+        })
     }
 
     pub(crate) fn sees_payload<T: Object>(&self, payload: &T) -> bool {

@@ -14,8 +14,11 @@ use skep_proto::{
     skep::{JobRun, JobRunState, JobSchedule},
     swarmkit::{JobStatus, Service, Task, Version, task_status::RuntimeStatus},
 };
-use skep_resources::job_schedule::{iteration, last_failure};
-use skep_store::{By, StoreError, Tables, Tx};
+use skep_resources::{
+    ReadError, RecordError,
+    job_schedule::{self, iteration, last_failure},
+};
+use skep_store::{By, Tables, Tx};
 
 use crate::policy::Policy;
 
@@ -51,9 +54,9 @@ pub enum StartError {
     /// Runs must not overlap.
     #[error("it is still running; wait for the run to end, or set --cron-overlap replace")]
     Running,
-    /// The store's own refusal.
+    /// The job's record cannot be read or written.
     #[error(transparent)]
-    Store(#[from] StoreError),
+    Record(#[from] RecordError),
 }
 
 /// A scheduled job in a transaction.
@@ -65,16 +68,17 @@ struct Job {
 }
 
 /// Brings a job up to date.
-pub(crate) fn step(tx: &mut Tx, id: ServiceId) -> Result<Next, StoreError> {
+pub(crate) fn step(tx: &mut Tx, id: ServiceId) -> Result<Next, RecordError> {
     let Some(stored) = tx.get::<Service>(&id) else { return Ok(Next::Never) };
     let mut service = Service::clone(stored);
     set_cronjob_status(tx, &mut service);
     let Some(policy) = Policy::of(&service) else {
         // A later schedule must not make up the due times in between.
+        skep_resources::delete_damaged::<JobSchedule>(tx, &[&service.id])?;
         skep_resources::delete::<JobSchedule>(tx, &[&service.id])?;
         return store_service(tx, service).map(|()| Next::Never);
     };
-    let Some(mut job) = Job::load(tx, service, policy) else { return Ok(Next::Never) };
+    let mut job = Job::load(tx, service, policy)?;
     let due = job.handle_due_times(tx);
     let next = if job.running().is_some() { Next::Running } else { due };
     job.store(tx).map(|()| next)
@@ -82,8 +86,8 @@ pub(crate) fn step(tx: &mut Tx, id: ServiceId) -> Result<Next, StoreError> {
 
 /// Starts a run now, also of a suspended job. Returns its number.
 pub fn start_now(tx: &mut Tx, service: &Service) -> Result<u64, StartError> {
-    let job = Policy::of(service).and_then(|policy| Job::load(tx, service.clone(), policy));
-    let mut job = job.ok_or(StartError::NotScheduled)?;
+    let policy = Policy::of(service).ok_or(StartError::NotScheduled)?;
+    let mut job = Job::load(tx, service.clone(), policy).map_err(RecordError::from)?;
     if job.is_busy(tx) && job.policy.overlap != Overlap::Replace {
         return Err(StartError::Running);
     }
@@ -93,7 +97,7 @@ pub fn start_now(tx: &mut Tx, service: &Service) -> Result<u64, StartError> {
     Ok(number)
 }
 
-fn store_service(tx: &mut Tx, service: Service) -> Result<(), StoreError> {
+fn store_service(tx: &mut Tx, service: Service) -> Result<(), RecordError> {
     if tx
         .get_text::<Service>(&service.id)
         .is_some_and(|stored| stored.job_status != service.job_status)
@@ -108,21 +112,18 @@ fn at(seconds: i64) -> Option<Timestamp> {
 }
 
 impl Job {
-    /// The job with the result of its run, if that has ended. `None` if a newer version has written its record.
-    fn load(tx: &Tx, service: Service, policy: Policy) -> Option<Job> {
-        let record = match skep_resources::get::<JobSchedule>(tx, &[&service.id]) {
-            Err(skep_resources::ReadError::Newer(_)) => return None,
-            found => found.ok().flatten().unwrap_or_default(),
-        };
+    /// The job with the result of its run, if that has ended.
+    fn load(tx: &Tx, service: Service, policy: Policy) -> Result<Job, ReadError> {
+        let record = job_schedule::get(tx, &service.id)?;
         let record = JobSchedule { service_id: service.id.clone(), ..record };
         let mut job = Job { service, policy, record, now: tx.now() };
         job.follow_schedule();
         job.adopt_run();
         job.end_run(tx);
-        Some(job)
+        Ok(job)
     }
 
-    fn store(mut self, tx: &mut Tx) -> Result<(), StoreError> {
+    fn store(mut self, tx: &mut Tx) -> Result<(), RecordError> {
         while self.record.runs.len() > RUNS_MAX {
             let kept = last_failure(&self.record).map(|run| run.number);
             let is_dropped =
@@ -130,7 +131,7 @@ impl Job {
             let oldest = self.record.runs.iter().position(is_dropped).unwrap_or(0);
             self.record.runs.remove(oldest);
         }
-        if skep_resources::job_schedule::get(tx, &self.service.id) != self.record {
+        if job_schedule::get(tx, &self.service.id)? != self.record {
             skep_resources::save(tx, &self.record)?;
         }
         store_service(tx, self.service)

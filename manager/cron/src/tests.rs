@@ -13,7 +13,10 @@ use skep_proto::{
     skep::{JobRun, JobRunState},
     swarmkit::{Annotations, JobStatus, ReplicatedJob, Service, ServiceSpec, service_spec::Mode},
 };
-use skep_resources::job_schedule;
+use skep_resources::{
+    job_schedule,
+    testing::{Flaw, store_unreadable},
+};
 use skep_store::{
     Store,
     solo::{Solo, lead_alone},
@@ -21,7 +24,7 @@ use skep_store::{
 
 use crate::{
     Schedule,
-    runs::{Next, step},
+    runs::{Next, start_now, step},
 };
 
 /// The beginning of 2026.
@@ -68,7 +71,7 @@ impl Job {
     }
 
     fn runs(&self) -> Vec<JobRun> {
-        job_schedule::get(&self.store.view(), "job").runs
+        job_schedule::get(&self.store.view(), "job").unwrap().runs
     }
 }
 
@@ -196,5 +199,23 @@ fn expressions_are_read_as_people_write_them() {
         "0 ３ * * *",
     ] {
         assert!(Schedule::parse(text, None).is_err(), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn a_job_with_an_unreadable_record_does_not_run_again() {
+    for flaw in Flaw::ALL {
+        let job = Job::new(&[("skep.cron", "@every 1m"), ("skep.cron.overlap", "replace")]).await;
+        job.step_at(START).await;
+        job.step_at(START + 60).await;
+        assert_eq!(job.runs().len(), 1);
+        let record = job_schedule::get(&job.store.view(), "job").unwrap();
+        job.store.update(|tx| store_unreadable(tx, &record, flaw)).await.unwrap();
+        let service = || job.store.view().get_text::<Service>("job").unwrap().clone();
+        let before = service();
+        assert!(job.store.update(|tx| step(tx, "job".parse().unwrap())).await.is_err());
+        assert!(job.store.update(|tx| start_now(tx, &before)).await.is_err());
+        assert_eq!(service(), before);
+        assert!(job_schedule::get(&job.store.view(), "job").is_err());
     }
 }

@@ -16,6 +16,7 @@ use skep_proto::{
     ids::ServiceId,
     swarmkit::{Cluster, Service},
 };
+use skep_resources::RecordError;
 use skep_store::{
     BATCH_CHANGES_MAX, Commit, Event, Kind, Refusal, Selector, Store, Tables, UpdateError,
 };
@@ -115,6 +116,12 @@ impl Timer {
             for (id, result) in
                 jobs.iter().zip(store.batch_of_any_size(jobs, |tx, id| step(tx, *id)).await)
             {
+                // Another attempt cannot read the record either.
+                if let Err(UpdateError::Aborted(RecordError::Unreadable(error))) = &result {
+                    tracing::error!(failing = "scheduled jobs", service = %id, %error, "job is held");
+                    self.set(*id, Next::Never);
+                    continue;
+                }
                 if let Err(
                     error @ (UpdateError::Aborted(_) | UpdateError::Refused(Refusal::TooLarge)),
                 ) = &result

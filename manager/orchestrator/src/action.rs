@@ -10,8 +10,8 @@ use skep_proto::{
     moves::MoveReason,
     swarmkit::{Service, Task, TaskState, Version, node_spec::Availability},
 };
-use skep_resources::job_schedule::is_idle;
-use skep_store::{PROPOSAL_BYTES_MAX, StoreError, Tables, Tx};
+use skep_resources::{RecordError, canary::is_in_progress as has_canary, job_schedule::is_idle};
+use skep_store::{PROPOSAL_BYTES_MAX, Tx};
 
 use super::{
     canary::{SlotService, service_at},
@@ -118,7 +118,7 @@ pub(super) fn apply(
     action: &Action,
     started: UnixMicros,
     rng: &mut dyn RngCore,
-) -> Result<ActionOutcome, StoreError> {
+) -> Result<ActionOutcome, RecordError> {
     match action {
         Action::Reconcile(at) => reconcile(tx, cache, *at, started, rng),
         Action::RecordNode(at) => {
@@ -137,10 +137,10 @@ pub(super) fn apply(
             let service = tx.get::<Service>(&at.service).filter(|service| has_canary(tx, service));
             replace(tx, cache, service.map(SlotService::stable), *at, false, rng)
         }
-        Action::EndLeaving(id) => leaving::end(tx, *id).map(|()| ActionOutcome::default()),
-        Action::Move { at, reason } => moves::begin(tx, cache, *at, *reason, rng),
-        Action::GiveUpMove(at) => moves::give_up(tx, cache, *at),
-        Action::EndDrain { node, availability } => moves::end_drain(tx, *node, *availability),
+        Action::EndLeaving(id) => Ok(leaving::end(tx, *id).map(|()| ActionOutcome::default())?),
+        Action::Move { at, reason } => Ok(moves::begin(tx, cache, *at, *reason, rng)?),
+        Action::GiveUpMove(at) => Ok(moves::give_up(tx, cache, *at)?),
+        Action::EndDrain { node, availability } => Ok(moves::end_drain(tx, *node, *availability)?),
         Action::Fill(at) => fill(tx, cache, *at, rng),
         Action::Vacate(at) => vacate(tx, cache, *at),
         Action::Report { service, version, outcome } => {
@@ -170,7 +170,7 @@ fn reconcile(
     at: SlotId,
     started: UnixMicros,
     rng: &mut dyn RngCore,
-) -> Result<ActionOutcome, StoreError> {
+) -> Result<ActionOutcome, RecordError> {
     let Some(service) = service_at(tx, at) else { return Ok(ActionOutcome::default()) };
     sticky::record(tx, service.source(), at)?;
     let slot = SlotState::read(tx, service.source(), at, tx.now());
@@ -204,7 +204,7 @@ fn replace(
     at: SlotId,
     start_first: bool,
     rng: &mut dyn RngCore,
-) -> Result<ActionOutcome, StoreError> {
+) -> Result<ActionOutcome, RecordError> {
     let Some(service) = service else { return Ok(ActionOutcome::default()) };
     let slot = SlotState::read(tx, service.source(), at, tx.now());
     let (decision, task) = slot.replace(start_first, rng);
@@ -230,7 +230,7 @@ fn fill(
     cache: &AllocationCache,
     at: SlotId,
     rng: &mut dyn RngCore,
-) -> Result<ActionOutcome, StoreError> {
+) -> Result<ActionOutcome, RecordError> {
     let Some(service) = service_at(tx, at) else { return Ok(ActionOutcome::default()) };
     let slot = SlotState::read(tx, service.source(), at, tx.now());
     if !slot.is_vacant() || is_idle(tx, slot.service) {
@@ -247,7 +247,7 @@ fn fill(
     })
 }
 
-fn vacate(tx: &mut Tx, cache: &AllocationCache, at: SlotId) -> Result<ActionOutcome, StoreError> {
+fn vacate(tx: &mut Tx, cache: &AllocationCache, at: SlotId) -> Result<ActionOutcome, RecordError> {
     let changes: Vec<Change> = super::task::tasks_at(tx, at)
         .into_iter()
         .filter(|task| task.desired_state < TaskState::Remove as i32)
@@ -281,7 +281,7 @@ fn removal(task: &Task, id: TaskId) -> Change {
     }
 }
 
-fn retire(tx: &mut Tx, cache: &AllocationCache, id: TaskId) -> Result<ActionOutcome, StoreError> {
+fn retire(tx: &mut Tx, cache: &AllocationCache, id: TaskId) -> Result<ActionOutcome, RecordError> {
     let Some(task) = tx.get::<Task>(&id) else { return Ok(ActionOutcome::default()) };
     let change = match tx.get_text::<Service>(&task.service_id).map(as_job) {
         Some(service) if is_current_run(&service, task) => None,
@@ -298,10 +298,6 @@ fn retire(tx: &mut Tx, cache: &AllocationCache, id: TaskId) -> Result<ActionOutc
     };
     make(tx, cache, change.into_iter().collect())?;
     Ok(ActionOutcome::default())
-}
-
-fn has_canary(tables: &Tables, service: &Service) -> bool {
-    skep_resources::canary::get(tables, service).is_some()
 }
 
 /// Whether the slot gets a task more.

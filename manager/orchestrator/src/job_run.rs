@@ -66,7 +66,9 @@ pub(super) fn retired_state(tables: &Tables, job: &Service, task: &Task) -> Opti
     let is_kept = is_scheduled(job)
         && state(task) >= TaskState::Assigned as i32
         && task.job_iteration.is_some_and(|run| {
-            job_schedule::keeps_tasks(&job_schedule::get(tables, &job.id), run.index)
+            // If the history cannot be read, it may need any run.
+            job_schedule::get(tables, &job.id)
+                .map_or(true, |record| job_schedule::keeps_tasks(&record, run.index))
         });
     match is_kept {
         true => is_alive(task).then_some(TaskState::Shutdown),

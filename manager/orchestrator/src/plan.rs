@@ -175,7 +175,16 @@ impl ReconcileState {
         now: UnixMicros,
     ) {
         let Some(known) = self.services.get_mut(&id) else { return };
-        let canary = CanaryUpdate::of(tables, service);
+        let canary = match CanaryUpdate::of(tables, service) {
+            Ok(canary) => canary,
+            // Without the step, it is unknown how many slots may have the new spec.
+            Err(error) => {
+                tracing::error!(failing = "orchestration", service = %id, %error, "update is held");
+                (known.update, known.has_canary) = (None, true);
+                known.begin.clear();
+                return;
+            }
+        };
         // The update of a canary step has only some of the slots.
         let had_canary = std::mem::replace(&mut known.has_canary, canary.is_some());
         let is_current = !had_canary

@@ -8,8 +8,8 @@ use skep_proto::{
     skep::{Autoscaling, Canary, JobSchedule, ServiceRevision},
     swarmkit::{Resource, Service},
 };
-use skep_resources::{Typed, name};
-use skep_store::{Action, By, Kind, Object as _, Select, Selector, Store, StoreError, Tables, Tx};
+use skep_resources::{RecordError, Typed, name};
+use skep_store::{Action, By, Kind, Object as _, Select, Selector, Store, Tables, Tx};
 
 use crate::revisions;
 
@@ -23,12 +23,20 @@ pub fn record_new_spec(
     old: &Service,
     new: &Service,
     canary: Option<&Canary>,
-) -> Result<(), StoreError> {
+) -> Result<(), RecordError> {
     revisions::keep(tx, old, new)?;
+    if labels::has(old, labels::AUTOSCALE_MAX) && !labels::has(new, labels::AUTOSCALE_MAX) {
+        skep_resources::delete_damaged::<Autoscaling>(tx, &[&old.id])?;
+    }
     match canary {
         Some(canary) => skep_resources::save(tx, canary),
         None if labels::has(old, labels::CANARY) => {
-            skep_resources::delete::<Canary>(tx, &[&old.id])
+            skep_resources::delete_damaged::<Canary>(tx, &[&old.id])?;
+            match skep_resources::delete::<Canary>(tx, &[&old.id]) {
+                // A newer record stays. It does not apply to the new spec, so an abort still works.
+                Err(RecordError::Unreadable(_)) => Ok(()),
+                result => result,
+            }
         }
         None => Ok(()),
     }

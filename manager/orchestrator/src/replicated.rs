@@ -77,9 +77,7 @@ pub(super) fn scale(
 
 /// Free slots that have data on a node, and then the lowest free ones, in order.
 fn former_first(tables: &Tables, service: &Service, taken: &[u64], count: usize) -> Vec<u64> {
-    let recorded = skep_resources::sticky::list(tables, names::service(service))
-        .into_iter()
-        .map(|record| record.slot);
+    let recorded = skep_resources::sticky::slots(tables, names::service(service)).into_iter();
     // Slot 0 is left from a job of the same name.
     let mut fill: Vec<u64> = recorded
         .filter(|slot| *slot > 0 && taken.binary_search(slot).is_err())
@@ -98,7 +96,7 @@ fn by_canary_share(
     service: &Service,
     held: Vec<(u64, Vec<&Arc<Task>>)>,
 ) -> Vec<u64> {
-    let Some(canary) = CanaryUpdate::of(tables, service) else { return by_priority(held) };
+    let Ok(Some(canary)) = CanaryUpdate::of(tables, service) else { return by_priority(held) };
     let canaries = held.iter().filter(|(_, tasks)| is_canary(tables, service, tasks));
     let canaries: HashSet<u64> = canaries.map(|(slot, _)| *slot).collect();
     let (mut first, stable): (Vec<u64>, Vec<u64>) =

@@ -18,8 +18,8 @@ use skep_proto::{
         task_spec::Runtime, update_config::FailureAction, update_status::UpdateState,
     },
 };
-use skep_resources::{Typed as _, revision};
-use skep_store::{By, StoreError, Tables, Tx};
+use skep_resources::{ReadError, RecordError, revision};
+use skep_store::{By, Tables, Tx};
 
 use crate::{
     dirty::is_dirty,
@@ -35,8 +35,12 @@ const REVISIONS_MAX: usize = 10;
 pub const REVISION_BYTES_MAX: usize = 64 << 10;
 
 /// The revisions of a service, the current one first, with the specs that a rollback would set.
-pub fn list(tables: &Tables, service: &Service, now: Timestamp) -> Vec<ServiceRevision> {
-    let mut revisions = revision::list(tables, &service.id);
+pub fn list(
+    tables: &Tables,
+    service: &Service,
+    now: Timestamp,
+) -> Result<Vec<ServiceRevision>, ReadError> {
+    let mut revisions = revision::list(tables, &service.id)?;
     revisions.push(current(tables, service, revisions.last(), now));
     revisions.retain(|revision| revision.number > 0);
     revisions.reverse();
@@ -47,7 +51,7 @@ pub fn list(tables: &Tables, service: &Service, now: Timestamp) -> Vec<ServiceRe
             .zip(service.spec.as_ref())
             .map(|(spec, current)| restored(spec, current));
     }
-    revisions
+    Ok(revisions)
 }
 
 /// `spec` with what a rollback leaves as it is in `current`.
@@ -138,7 +142,7 @@ fn has_worked(tables: &Tables, service: &Service, now: UnixMicros) -> bool {
 }
 
 /// Makes a write of the service with this ID, which is empty for a new one, and records the author of the revision that it adds.
-pub fn with_author<E: From<StoreError>>(
+pub fn with_author<E: From<RecordError>>(
     tx: &mut Tx,
     service_id: &str,
     author: &str,
@@ -147,8 +151,8 @@ pub fn with_author<E: From<StoreError>>(
     if author.is_empty() {
         return write(tx);
     }
-    let last = |tables: &Tables| revision::list(tables, service_id).pop();
-    let before = last(tx).map(|revision| revision.number);
+    let last = |tables: &Tables| revision::numbers(tables, service_id).pop();
+    let before = last(tx);
     let service = write(tx)?;
     let replaced = match service_id {
         "" => Some(ServiceRevision {
@@ -156,7 +160,10 @@ pub fn with_author<E: From<StoreError>>(
             replaced_at: Some(tx.now()),
             ..Default::default()
         }),
-        _ => last(tx).filter(|revision| Some(revision.number) != before),
+        _ => match last(tx).filter(|number| Some(*number) != before) {
+            Some(added) => revision::get(tx, service_id, added).map_err(RecordError::from)?,
+            None => None,
+        },
     };
     if let Some(replaced) = replaced {
         skep_resources::save(tx, &ServiceRevision { replaced_by: author.to_owned(), ..replaced })?;
@@ -165,24 +172,39 @@ pub fn with_author<E: From<StoreError>>(
 }
 
 /// Stores the spec of `old`, which `new` has replaced, unless they differ only in replicas, forced restarts or credentials.
-pub(crate) fn keep(tx: &mut Tx, old: &Service, new: &Service) -> Result<(), StoreError> {
+pub(crate) fn keep(tx: &mut Tx, old: &Service, new: &Service) -> Result<(), RecordError> {
     let (mut compared, next) = (written(old), written(new));
     keep_scale_and_restarts(&mut compared, &next);
     if compared == next {
         return Ok(());
     }
-    let mut revisions = revision::list(tx, &old.id);
-    let mut replaced = current(tx, old, revisions.last(), tx.now());
+    // An unreadable revision must not prevent an update or a rollback. It keeps its number.
+    let last = revision::numbers(tx, &old.id).pop().map(|number| {
+        let stored = revision::get(tx, &old.id, number).ok().flatten();
+        stored.unwrap_or(ServiceRevision { number, ..Default::default() })
+    });
+    let mut replaced = current(tx, old, last.as_ref(), tx.now());
     replaced.replaced_at = Some(tx.now());
     replaced.spec.take_if(|spec| spec.encoded_len() > REVISION_BYTES_MAX);
     skep_resources::save(tx, &replaced)?;
-    revisions.push(replaced);
-    if revisions.len() < REVISIONS_MAX {
+    prune(tx, old)
+}
+
+/// Deletes the oldest revision of a full history. The last one that has worked stays, and so do
+/// those of a newer version.
+fn prune(tx: &mut Tx, service: &Service) -> Result<(), RecordError> {
+    let numbers = revision::numbers(tx, &service.id);
+    if numbers.len() < REVISIONS_MAX {
         return Ok(());
     }
-    let last_worked = revisions.iter().rposition(|revision| revision.has_worked);
-    skep_resources::delete::<ServiceRevision>(
-        tx,
-        &revisions[usize::from(last_worked == Some(0))].key(),
-    )
+    let read = |number: u64| revision::get(tx, &service.id, number);
+    let has_worked = |number: &u64| matches!(read(*number), Ok(Some(found)) if found.has_worked);
+    let last_worked = numbers.iter().copied().rfind(has_worked);
+    // The newest one stays too, because the next number follows from it.
+    let oldest = numbers[..numbers.len() - 1].iter().copied().find(|number| {
+        Some(*number) != last_worked && !matches!(read(*number), Err(ReadError::Newer(_)))
+    });
+    let Some(key) = oldest.map(|number| revision::key(&service.id, number)) else { return Ok(()) };
+    skep_resources::delete_damaged::<ServiceRevision>(tx, &key)?;
+    skep_resources::delete::<ServiceRevision>(tx, &key)
 }

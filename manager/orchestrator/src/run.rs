@@ -9,9 +9,8 @@ use rand::rngs::StdRng;
 use skep_allocator::AllocationCache;
 use skep_ca::Clock;
 use skep_proto::prost_types::Timestamp;
-use skep_store::{
-    Commit, Kind, Lagged, Refusal, Selector, Store, StoreError, Tx, UpdateError, Watcher,
-};
+use skep_resources::RecordError;
+use skep_store::{Commit, Kind, Lagged, Refusal, Selector, Store, Tx, UpdateError, Watcher};
 use tokio::time::{Instant, timeout};
 
 use super::{
@@ -34,7 +33,7 @@ pub(super) enum OutOfSync {
     #[error("event watcher lagged; resyncing")]
     Lagged(#[from] Lagged),
     #[error("write failed; resyncing: {0}")]
-    Write(UpdateError<StoreError>),
+    Write(UpdateError<RecordError>),
     #[error("the clock has jumped; resyncing")]
     ClockJump,
 }
@@ -142,7 +141,7 @@ impl Orchestrator {
     fn settle(
         &mut self,
         action: &Action,
-        result: Result<ActionOutcome, UpdateError<StoreError>>,
+        result: Result<ActionOutcome, UpdateError<RecordError>>,
     ) -> Result<(), OutOfSync> {
         let now = self.now();
         match result {

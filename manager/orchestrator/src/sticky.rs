@@ -17,7 +17,8 @@ use skep_proto::{
     sticky::{self as label, pinned_node},
     swarmkit::{Node, Service, Task, TaskState},
 };
-use skep_resources::sticky as records;
+use skep_resources::{ReadError, RecordError, sticky as records};
+use skep_scheduler::NODE_UNKNOWN;
 use skep_store::{BATCH_CHANGES_MAX, By, StoreError, Tables, Tx};
 
 use super::{
@@ -32,9 +33,21 @@ pub enum ReleaseError {
     /// The state of the slots does not allow it.
     #[error("{0}")]
     Refused(String),
-    /// The store's own refusal.
+    /// A record cannot be read or written.
     #[error(transparent)]
-    Store(#[from] StoreError),
+    Record(#[from] RecordError),
+}
+
+impl From<ReadError> for ReleaseError {
+    fn from(error: ReadError) -> ReleaseError {
+        ReleaseError::Record(error.into())
+    }
+}
+
+impl From<StoreError> for ReleaseError {
+    fn from(error: StoreError) -> ReleaseError {
+        ReleaseError::Record(error.into())
+    }
 }
 
 /// The node that has the data of a sticky slot: the one that runs its task, else the recorded one, else that of its last task.
@@ -48,7 +61,8 @@ pub(super) fn data_node(
     if let Some(task) = running {
         return task.node_id.parse().ok();
     }
-    if let Some(record) = records::get(tables, names::service(service), slot) {
+    // The scheduler keeps an unpinned task pending while its slot's record cannot be read.
+    if let Some(record) = records::get(tables, names::service(service), slot).ok()? {
         return record.node_id.parse().ok();
     }
     let assigned = tasks.iter().filter(|task| !task.node_id.is_empty());
@@ -70,9 +84,13 @@ pub fn pin(tables: &Tables, source: TaskSource<'_>, task: &mut Task) {
 }
 
 /// Records the node of a slot, if it is sticky.
-pub(super) fn record(tx: &mut Tx, source: TaskSource<'_>, at: SlotId) -> Result<(), StoreError> {
+pub(super) fn record(tx: &mut Tx, source: TaskSource<'_>, at: SlotId) -> Result<(), RecordError> {
     let service = source.service();
     let (Slot::Number(slot), true) = (at.slot, is_sticky_slot(tx, source)) else { return Ok(()) };
+    // An unreadable record stays as it is, and must not prevent the slot's other changes.
+    if records::get(tx, names::service(service), slot).is_err() {
+        return Ok(());
+    }
     match data_node(tx, service, slot, &tasks_at(tx, at)) {
         Some(node) => records::set(tx, names::service(service), slot, Some(node)),
         None => Ok(()),
@@ -132,11 +150,14 @@ pub fn release(
     let tasks = service.into_iter().flat_map(|id| tx.find::<Task>(By::Service(id)));
     let tasks: Vec<Arc<Task>> =
         tasks.filter(|task| is_wanted(task) && !has_ended(task)).cloned().collect();
-    // The operator knows the node of a slot that had no task when its service became sticky.
-    if let (Some(_), Some(slot), Some(_), None) =
-        (service, slot, to, slot.and_then(|slot| records::get(tx, name, slot)))
-    {
-        records::set(tx, name, slot, None)?;
+    if let Some(slot) = slot {
+        let was_damaged =
+            skep_resources::delete_damaged::<StickySlot>(tx, &records::key(name, slot))?;
+        // The operator knows the node of a slot that had no task when its service became sticky.
+        let is_first = service.is_some() && to.is_some() && records::get(tx, name, slot)?.is_none();
+        if was_damaged || is_first {
+            records::set(tx, name, slot, None)?;
+        }
     }
     let released = choose(tx, name, slot, &tasks)?;
     for record in &released {
@@ -147,7 +168,15 @@ pub fn release(
         let unassigned =
             tasks.iter().filter(|task| task.slot == record.slot && task.node_id.is_empty());
         for id in unassigned.filter_map(|task| id(task)) {
-            tx.modify::<Task>(&id, |task| label::pin(task, to))?;
+            tx.modify::<Task>(&id, |task| {
+                label::pin(task, to);
+                // This change also makes the scheduler look at the task again.
+                if let Some(status) = &mut task.status
+                    && status.err.starts_with(NODE_UNKNOWN)
+                {
+                    status.err.clear();
+                }
+            })?;
         }
     }
     Ok(released)
@@ -160,8 +189,10 @@ fn choose(
     alive: &[Arc<Task>],
 ) -> Result<Vec<StickySlot>, ReleaseError> {
     let refused = |why: String| Err(ReleaseError::Refused(why));
-    let mut chosen = records::list(tables, name);
-    chosen.retain(|record| slot.is_none_or(|slot| slot == record.slot));
+    let mut chosen = match slot {
+        Some(slot) => Vec::from_iter(records::get(tables, name, slot)?),
+        None => records::list(tables, name)?,
+    };
     if chosen.is_empty() {
         let slot = slot.map(|slot| format!(".{slot}")).unwrap_or_default();
         return refused(format!("{name}{slot} is not kept on any node"));

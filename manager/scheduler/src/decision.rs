@@ -12,6 +12,7 @@ use skep_proto::{
     sticky::{pin, pinned_node},
     swarmkit::{GenericResource, Node, Service, Task, TaskState, TaskStatus},
 };
+use skep_resources::RecordError;
 use skep_store::{Object, StoreError, Tx};
 
 use crate::placement::node_accepts_tasks;
@@ -20,6 +21,9 @@ use crate::placement::node_accepts_tasks;
 pub const ASSIGNED: &str = "scheduler assigned task to node";
 /// SwarmKit's words for a task that came with its node.
 pub const CONFIRMED: &str = "scheduler confirmed task can run on preassigned node";
+/// The beginning of the status of a sticky task whose slot has an unreadable record.
+pub const NODE_UNKNOWN: &str = "the node that has its data is unknown";
+
 /// One change of one task.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Decision {
@@ -57,6 +61,8 @@ pub enum Outcome {
     Written,
     /// The task was pinned to another node instead, which its sticky slot has got meanwhile.
     Pinned,
+    /// The task stays pending instead, because the record of its sticky slot cannot be read.
+    Held,
 }
 
 /// Why a decision was not written.
@@ -68,6 +74,9 @@ pub enum WriteError {
     /// The store's own refusal.
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// The node of a sticky slot was not recorded.
+    #[error(transparent)]
+    Record(#[from] RecordError),
 }
 
 impl Decision {
@@ -104,13 +113,22 @@ impl Decision {
                     .filter(|service| is_sticky(tx, service));
                 if let Some(name) = service.map(|service| names::service(service).to_owned()) {
                     let (slot, is_pinned) = (task.slot, pinned_node(task).is_some());
-                    let recorded = skep_resources::sticky::get(tx, &name, slot)
-                        .and_then(|record| record.node_id.parse().ok());
-                    if !is_pinned && recorded.is_some_and(|recorded: NodeId| recorded != *node) {
-                        tx.modify::<Task>(&id, |task| pin(task, recorded))?;
-                        return Ok(Outcome::Pinned);
+                    match skep_resources::sticky::get(tx, &name, slot) {
+                        Ok(record) => {
+                            let recorded = record.and_then(|record| record.node_id.parse().ok());
+                            if !is_pinned && recorded.is_some_and(|id: NodeId| id != *node) {
+                                tx.modify::<Task>(&id, |task| pin(task, recorded))?;
+                                return Ok(Outcome::Pinned);
+                            }
+                            skep_resources::sticky::set(tx, &name, slot, Some(*node))?;
+                        }
+                        // The task's label names the node, and the record stays as it is.
+                        Err(_) if is_pinned => {}
+                        Err(error) => {
+                            explain_wait(tx, id, &format!("{NODE_UNKNOWN}: {error}"))?;
+                            return Ok(Outcome::Held);
+                        }
                     }
-                    skep_resources::sticky::set(tx, &name, slot, Some(*node))?;
                 }
                 let message = if *preassigned { CONFIRMED } else { ASSIGNED };
                 tx.modify::<Task>(&id, |task| {
@@ -124,16 +142,7 @@ impl Decision {
                     });
                 })?;
             }
-            Decision::Wait { text, .. } => {
-                let current = task.status.as_ref().map_or("", |status| &status.err);
-                if is_wanted(task) && current != &**text {
-                    tx.modify::<Task>(&id, |task| {
-                        let status = task.status.get_or_insert_default();
-                        status.timestamp = timestamp;
-                        text.as_ref().clone_into(&mut status.err);
-                    })?;
-                }
-            }
+            Decision::Wait { text, .. } => explain_wait(tx, id, text)?,
             Decision::Stop { .. } => {
                 if is_wanted(task) {
                     return Err(stale());
@@ -150,6 +159,28 @@ impl Decision {
         }
         Ok(Outcome::Written)
     }
+}
+
+/// Writes into the status of a wanted task why it is pending, unless it says that already.
+fn explain_wait(tx: &mut Tx, id: TaskId, text: &str) -> Result<(), StoreError> {
+    let timestamp = Some(tx.now());
+    if tx.get::<Task>(&id).is_some_and(|task| is_wanted(task) && status_error(task) != text) {
+        tx.modify::<Task>(&id, |task| {
+            let status = task.status.get_or_insert_default();
+            status.timestamp = timestamp;
+            text.clone_into(&mut status.err);
+        })?;
+    }
+    Ok(())
+}
+
+/// Whether the task waits because the record of its sticky slot cannot be read.
+pub fn is_held(task: &Task) -> bool {
+    is_wanted(task) && status_error(task).starts_with(NODE_UNKNOWN)
+}
+
+fn status_error(task: &Task) -> &str {
+    task.status.as_ref().map_or("", |status| &status.err)
 }
 
 /// The version of a stored node object.

@@ -35,7 +35,7 @@ use skep_proto::swarmkit::Task;
 use skep_store::{Kind, Lagged, Selector, Store, UpdateError, View, Watcher};
 use tokio::{task::JoinSet, time::sleep};
 
-pub use decision::Decision;
+pub use decision::{Decision, NODE_UNKNOWN};
 pub use explain::{excluded_by_constraints, explain_placement};
 pub use nodes::NodeIndex;
 pub use place::STATUS_TEXT_INTERVAL;
@@ -146,12 +146,24 @@ impl Scheduler {
         }
     }
 
+    /// Takes an assignment back, and ignores the task until it changes. Another attempt would end
+    /// in the same way.
+    fn set_aside(&mut self, decision: &Decision) {
+        let id = decision.task();
+        if self.store.view().get::<Task>(&id).is_some_and(|task| decision::is_held(task)) {
+            self.state.revert(id);
+        } else {
+            self.revert(decision);
+        }
+    }
+
     /// Reverts decisions that were not written.
     fn settle(&mut self, written: Option<Written>) -> Result<(), Stopped> {
         // The write panicked, so its outcome is unknown.
         for (decision, result) in written.ok_or(Stopped::Refused)? {
             match result {
                 Ok(decision::Outcome::Written) => {}
+                Ok(decision::Outcome::Held) => self.set_aside(&decision),
                 Ok(decision::Outcome::Pinned) => self.revert(&decision),
                 Err(UpdateError::Aborted(error)) => {
                     tracing::debug!(%error, "scheduling decision discarded");

@@ -3,7 +3,7 @@
 use skep_proto::skep::Autoscaling;
 use skep_store::Tables;
 
-use crate::Typed;
+use crate::{ReadError, Typed};
 
 impl Typed for Autoscaling {
     const KIND: &'static str = "skep.autoscaling";
@@ -16,8 +16,7 @@ impl Typed for Autoscaling {
 }
 
 /// What the autoscaler has done with a service; empty if nothing.
-pub fn get(tables: &Tables, service_id: &str) -> Autoscaling {
-    let stored = crate::get(tables, &[service_id]).ok().flatten();
-    stored
-        .unwrap_or_else(|| Autoscaling { service_id: service_id.to_owned(), ..Default::default() })
+pub fn get(tables: &Tables, service_id: &str) -> Result<Autoscaling, ReadError> {
+    let empty = || Autoscaling { service_id: service_id.to_owned(), ..Default::default() };
+    Ok(crate::get(tables, &[service_id])?.unwrap_or_else(empty))
 }

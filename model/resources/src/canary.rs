@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use skep_objects::labels;
-use skep_proto::{skep::Canary, swarmkit::Service};
+use skep_proto::{
+    skep::Canary,
+    swarmkit::{Service, update_status::UpdateState},
+};
 use skep_store::Tables;
 
-use crate::Typed;
+use crate::{ReadError, Typed, read::last_elements};
 
 impl Typed for Canary {
     const KIND: &'static str = "skep.canary";
@@ -19,17 +22,31 @@ impl Typed for Canary {
 }
 
 /// The canary update of a service. One that a stock or older leader has overtaken does not count.
-pub fn get(tables: &Tables, service: &Service) -> Option<Canary> {
+pub fn get(tables: &Tables, service: &Service) -> Result<Option<Canary>, ReadError> {
     if !labels::has(service, labels::CANARY) || service.previous_spec.is_none() {
-        return None;
+        return Ok(None);
     }
-    let canary: Canary = crate::get(tables, &[&service.id]).ok()??;
-    (canary.spec_version == service.spec_version?.index).then_some(canary)
+    let state = service.update_status.as_ref().map(|status| status.state());
+    let version = service.spec_version.map(|version| version.index);
+    match crate::get::<Canary>(tables, &[&service.id]) {
+        Ok(canary) => Ok(canary.filter(|canary| Some(canary.spec_version) == version)),
+        Err(error) if matches!(state, Some(UpdateState::Updating | UpdateState::Paused)) => {
+            Err(error)
+        }
+        // No update is in progress, so the record is obsolete, whatever it says.
+        Err(_) => Ok(None),
+    }
 }
 
-/// The services with a canary update.
+/// Whether the service has a canary update. An unreadable record counts as one, so that the new
+/// spec does not spread.
+pub fn is_in_progress(tables: &Tables, service: &Service) -> bool {
+    get(tables, service) != Ok(None)
+}
+
+/// The services with a canary update, or with an unreadable record of one.
 pub fn services(tables: &Tables) -> impl Iterator<Item = &Arc<Service>> {
-    let stored = crate::list::<Canary>(tables, &[]).flatten();
-    let services = stored.filter_map(|canary| tables.get_text::<Service>(&canary.service_id));
-    services.filter(|service| get(tables, service).is_some())
+    let ids = last_elements::<Canary>(tables, &[]);
+    let services = ids.filter_map(|id| tables.get_text::<Service>(&id));
+    services.filter(|service| is_in_progress(tables, service))
 }

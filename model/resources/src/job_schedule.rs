@@ -7,7 +7,7 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
-use crate::Typed;
+use crate::{ReadError, Typed};
 
 /// The newest runs whose tasks, and so whose logs, are kept.
 const RUNS_WITH_TASKS: usize = 5;
@@ -23,8 +23,8 @@ impl Typed for JobSchedule {
 }
 
 /// What a job has done; empty if nothing is known.
-pub fn get(tables: &Tables, service_id: &str) -> JobSchedule {
-    crate::get(tables, &[service_id]).ok().flatten().unwrap_or_default()
+pub fn get(tables: &Tables, service_id: &str) -> Result<JobSchedule, ReadError> {
+    Ok(crate::get(tables, &[service_id])?.unwrap_or_default())
 }
 
 /// The current iteration of a job.
@@ -32,7 +32,8 @@ pub fn iteration(service: &Service) -> u64 {
     service.job_status.and_then(|status| status.job_iteration).map_or(0, |version| version.index)
 }
 
-/// Whether the service is a scheduled job between two runs, which gets no tasks.
+/// Whether the service is a scheduled job between two runs, which gets no tasks. A job whose
+/// record cannot be read is idle, so that no run is repeated.
 pub fn is_idle(tables: &Tables, service: &Service) -> bool {
     if !is_scheduled(service) {
         return false;

@@ -4,6 +4,9 @@
 //! A kind of object is a message that implements [`Typed`], in a file of its own. [`get`] and [`list`] read tables, [`select`]
 //! and [`changed`] serve a watch. [`put`] and [`remove`] describe a [`Write`], which the leader applies in a transaction, and a
 //! client sends through the Control service to a leader that does not know the kind.
+//!
+//! An object that is damaged or of a newer version is not an absent one. Reads return a
+//! [`ReadError`], and the caller chooses the safe side. Writes fail, and leave the object as it is.
 
 #![forbid(unsafe_code)]
 
@@ -15,11 +18,13 @@ mod read;
 pub mod revision;
 pub mod settings;
 pub mod sticky;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 pub mod users;
 mod write;
 
-pub use read::{ReadError, changed, decode, get, list, select, stored};
-pub use write::{Write, delete, extension, put, remove, save};
+pub use read::{ReadError, changed, check_versions, decode, get, list, numbers, select, stored};
+pub use write::{RecordError, Write, delete, delete_damaged, extension, put, remove, repair, save};
 
 /// The beginning of the names of all kinds. The generic rpcs for resources and extensions cannot write them.
 pub const KIND_PREFIX: &str = "skep.";

@@ -39,6 +39,40 @@ pub fn list<'t, T: Typed>(
     tables.find::<Resource>(By::NamePrefix(name::<T>(group))).map(|resource| decode(resource))
 }
 
+/// The last element of each key in a group, whether or not the object can be read.
+pub(crate) fn last_elements<'t, T: Typed>(
+    tables: &'t Tables,
+    group: &[&str],
+) -> impl Iterator<Item = String> + use<'t, T> {
+    let resources = tables.find::<Resource>(By::NamePrefix(name::<T>(group)));
+    resources.filter_map(|resource| Some(resource.name()?.rsplit('/').nth(1)?.to_owned()))
+}
+
+/// The numbers that end the keys in a group, in ascending order. Unreadable objects count too.
+pub fn numbers<T: Typed>(tables: &Tables, group: &[&str]) -> Vec<u64> {
+    let mut numbers: Vec<u64> =
+        last_elements::<T>(tables, group).filter_map(|text| text.parse().ok()).collect();
+    numbers.sort_unstable();
+    numbers
+}
+
+/// Fails if a newer version has written an object of the group. It decodes nothing.
+pub fn check_versions<T: Typed>(tables: &Tables, group: &[&str]) -> Result<(), ReadError> {
+    let mut resources = tables.find::<Resource>(By::NamePrefix(name::<T>(group)));
+    resources.try_for_each(|resource| check_version::<T>(resource))
+}
+
+pub(crate) fn check_version<T: Typed>(resource: &Resource) -> Result<(), ReadError> {
+    if version::<T>(resource) > Some(T::VERSION) {
+        return Err(ReadError::Newer(resource.name().unwrap_or_default().into_owned()));
+    }
+    Ok(())
+}
+
+fn version<T: Typed>(resource: &Resource) -> Option<u32> {
+    resource.payload.as_ref()?.type_url.strip_prefix(T::MESSAGE)?.strip_prefix('/')?.parse().ok()
+}
+
 /// Selects the changes of the objects whose key begins with these elements, for a watch of the store.
 pub fn select<T: Typed>(group: &[impl AsRef<str>]) -> Select {
     Select { filters: vec![By::NamePrefix(name::<T>(group))], ..Select::kind(Kind::Resource) }
@@ -60,8 +94,7 @@ pub fn decode<T: Typed>(resource: &Resource) -> Result<T, ReadError> {
     let name = || resource.name().unwrap_or_default().into_owned();
     let damaged = || ReadError::Damaged(name());
     let payload = resource.payload.as_ref().ok_or_else(damaged)?;
-    let version = payload.type_url.strip_prefix(T::MESSAGE).and_then(|rest| rest.strip_prefix('/'));
-    match version.and_then(|version| version.parse::<u32>().ok()) {
+    match version::<T>(resource) {
         Some(version) if version > T::VERSION => Err(ReadError::Newer(name())),
         Some(_) => T::decode(payload.value.as_slice()).map_err(|_| damaged()),
         None => Err(damaged()),

@@ -3,7 +3,7 @@
 use skep_proto::skep::ServiceRevision;
 use skep_store::Tables;
 
-use crate::Typed;
+use crate::{ReadError, Typed};
 
 impl Typed for ServiceRevision {
     const KIND: &'static str = "skep.revision";
@@ -11,14 +11,33 @@ impl Typed for ServiceRevision {
     const VERSION: u32 = 2;
 
     fn key(&self) -> Vec<String> {
-        vec![self.service_id.clone(), self.number.to_string()]
+        key(&self.service_id, self.number)
     }
 }
 
 /// The stored revisions of a service, the oldest first.
-pub fn list(tables: &Tables, service_id: &str) -> Vec<ServiceRevision> {
+pub fn list(tables: &Tables, service_id: &str) -> Result<Vec<ServiceRevision>, ReadError> {
     let mut revisions: Vec<ServiceRevision> =
-        crate::list(tables, &[service_id]).flatten().collect();
+        crate::list(tables, &[service_id]).collect::<Result<_, _>>()?;
     revisions.sort_by_key(|revision| revision.number);
-    revisions
+    Ok(revisions)
+}
+
+/// The revision with this number.
+pub fn get(
+    tables: &Tables,
+    service_id: &str,
+    number: u64,
+) -> Result<Option<ServiceRevision>, ReadError> {
+    crate::get(tables, &key(service_id, number))
+}
+
+/// The numbers of the stored revisions, including unreadable ones, in ascending order.
+pub fn numbers(tables: &Tables, service_id: &str) -> Vec<u64> {
+    crate::numbers::<ServiceRevision>(tables, &[service_id])
+}
+
+/// The key of a revision.
+pub fn key(service_id: &str, number: u64) -> Vec<String> {
+    vec![service_id.to_owned(), number.to_string()]
 }

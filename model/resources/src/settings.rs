@@ -21,7 +21,7 @@ use skep_proto::{
 };
 use skep_store::{StoreError, Tables, Tx};
 
-use crate::{Typed, get, is_reserved, save};
+use crate::{RecordError, Typed, get, is_reserved, repair};
 
 /// There is one object of this kind.
 const KEY: [&str; 0] = [];
@@ -39,6 +39,7 @@ impl Typed for ClusterSettings {
 }
 
 /// The settings that apply: the stored ones, with what an older leader has changed in the labels since.
+/// If the object cannot be read, the labels apply, which are a copy of it.
 pub fn current(tables: &Tables) -> ClusterSettings {
     let spec = cluster::get(tables).and_then(|cluster| cluster.spec.as_ref());
     let labelled = spec.map(from_labels).unwrap_or_default();
@@ -91,11 +92,15 @@ pub fn keep_labels(old: &ClusterSpec, new: &mut ClusterSpec) {
     }
 }
 
-/// Stores the settings that the labels of the cluster have now. For the transaction that changes them.
-pub fn store_labelled(tx: &mut Tx) -> Result<(), StoreError> {
+/// Stores the settings that the labels of the cluster have now, in the transaction that has
+/// replaced the spec `old`. An object of a newer version prevents only a change of the settings.
+pub fn store_labelled(tx: &mut Tx, old: &ClusterSpec) -> Result<(), RecordError> {
     let spec = cluster::get(tx).and_then(|cluster| cluster.spec.as_ref());
     let settings = spec.map(from_labels).unwrap_or_default();
-    store(tx, &settings)
+    match store(tx, &settings) {
+        Err(RecordError::Unreadable(_)) if settings == from_labels(old) => Ok(()),
+        result => result,
+    }
 }
 
 /// Makes the object and the labels agree. For a new leader: an older one has only known the labels.
@@ -108,16 +113,19 @@ pub fn reconcile(tx: &mut Tx) -> Result<(), StoreError> {
         spec.annotations.get_or_insert_default().labels.extend(to_labels(&settings));
         tx.update(cluster)?;
     }
-    store(tx, &settings)
+    match store(tx, &settings) {
+        // No setting was to change. The object of a newer version stays, and the labels apply.
+        Ok(()) | Err(RecordError::Unreadable(_)) => Ok(()),
+        Err(RecordError::Store(error)) => Err(error),
+    }
 }
 
-fn store(tx: &mut Tx, settings: &ClusterSettings) -> Result<(), StoreError> {
+fn store(tx: &mut Tx, settings: &ClusterSettings) -> Result<(), RecordError> {
     if get::<ClusterSettings>(tx, &KEY).is_ok_and(|stored| stored.unwrap_or_default() == *settings)
     {
         return Ok(());
     }
-    // The object of a newer version stays. Its next leader reads the labels, as after any older one.
-    save(tx, settings)
+    Ok(repair(tx, settings)?.apply(tx)?)
 }
 
 fn lacks_a_setting(old: &ClusterSettings, new: &ClusterSettings) -> bool {

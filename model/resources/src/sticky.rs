@@ -2,9 +2,9 @@
 
 use skep_objects::names;
 use skep_proto::{ids::NodeId, skep::StickySlot, swarmkit::Node};
-use skep_store::{StoreError, Tables, Tx};
+use skep_store::{Tables, Tx};
 
-use crate::{Typed, save};
+use crate::{ReadError, RecordError, Typed, save};
 
 impl Typed for StickySlot {
     const KIND: &'static str = "skep.sticky-slot";
@@ -22,16 +22,25 @@ pub fn key(service_name: &str, slot: u64) -> Vec<String> {
 }
 
 /// The record of a slot.
-pub fn get(tables: &Tables, service_name: &str, slot: u64) -> Option<StickySlot> {
-    crate::get(tables, &key(service_name, slot)).ok().flatten()
+pub fn get(
+    tables: &Tables,
+    service_name: &str,
+    slot: u64,
+) -> Result<Option<StickySlot>, ReadError> {
+    crate::get(tables, &key(service_name, slot))
 }
 
 /// The records of a service, by slot.
-pub fn list(tables: &Tables, service_name: &str) -> Vec<StickySlot> {
+pub fn list(tables: &Tables, service_name: &str) -> Result<Vec<StickySlot>, ReadError> {
     let mut slots: Vec<StickySlot> =
-        crate::list(tables, &[&service_name.to_lowercase()]).flatten().collect();
+        crate::list(tables, &[&service_name.to_lowercase()]).collect::<Result<_, _>>()?;
     slots.sort_by_key(|record| record.slot);
-    slots
+    Ok(slots)
+}
+
+/// The slots of a service that have a record, readable or not, in ascending order.
+pub fn slots(tables: &Tables, service_name: &str) -> Vec<u64> {
+    crate::numbers::<StickySlot>(tables, &[&service_name.to_lowercase()])
 }
 
 /// Records the node of a slot, or that it has none.
@@ -40,9 +49,9 @@ pub fn set(
     service_name: &str,
     slot: u64,
     node: Option<NodeId>,
-) -> Result<(), StoreError> {
+) -> Result<(), RecordError> {
     let node_id = node.map(|node| node.to_string()).unwrap_or_default();
-    if get(tx, service_name, slot).is_some_and(|record| record.node_id == node_id) {
+    if get(tx, service_name, slot)?.is_some_and(|record| record.node_id == node_id) {
         return Ok(());
     }
     let hostname =

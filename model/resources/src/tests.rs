@@ -4,12 +4,15 @@ use skep_objects::cluster;
 use skep_proto::{
     dead_managers::DEAD_AFTER_LABEL,
     lost_nodes::AT_ONCE_LABEL,
-    skep::{ClusterSettings, Deployment},
+    skep::{ClusterSettings, Deployment, IdentityProvider, UserAuthority},
     swarmkit::{Annotations, Cluster, ClusterSpec, Resource},
 };
 use skep_store::{Selector, Store, solo::lead_alone};
 
-use super::*;
+use super::{
+    testing::{Flaw, store_unreadable},
+    *,
+};
 
 fn deployment(stack: &str, number: u64) -> Deployment {
     Deployment { stack: stack.into(), number, ..Deployment::default() }
@@ -100,4 +103,48 @@ async fn a_new_leader_migrates_labels_and_restores_those_that_a_stock_leader_los
     assert_eq!(both, spec(&[LIMIT, AFTER]));
     assert_eq!(after_older_leader(&[]).await, both);
     assert_eq!(after_older_leader(&[LIMIT]).await, spec(&[LIMIT]), "an operator has turned it off");
+}
+
+#[tokio::test]
+async fn a_write_of_an_unreadable_object_fails_and_leaves_it() {
+    for flaw in Flaw::ALL {
+        let store = Store::system();
+        let _leader = lead_alone(&store);
+        let object = deployment("shop", 7);
+        store.update(|tx| store_unreadable(tx, &object, flaw)).await.unwrap();
+        assert!(store.update(|tx| save(tx, &object)).await.is_err());
+        assert!(store.update(|tx| delete::<Deployment>(tx, &object.key())).await.is_err());
+        assert_eq!(numbers::<Deployment>(&store.view(), &["shop"]), [7]);
+        let deleted = store.update(|tx| delete_damaged::<Deployment>(tx, &object.key())).await;
+        assert_eq!(deleted, Ok(flaw == Flaw::Damaged));
+    }
+}
+
+#[tokio::test]
+async fn an_unreadable_user_ca_or_provider_is_not_replaced() {
+    for flaw in Flaw::ALL {
+        let store = Store::system();
+        let _leader = lead_alone(&store);
+        let (authority, provider) = (UserAuthority::default(), IdentityProvider::default());
+        store.update(|tx| store_unreadable(tx, &authority, flaw)).await.unwrap();
+        store.update(|tx| store_unreadable(tx, &provider, flaw)).await.unwrap();
+        assert!(users::authority(&store.view()).is_err() && users::is_enabled(&store.view()));
+        assert!(store.update(|tx| save(tx, &authority)).await.is_err());
+        assert!(store.update(|tx| save(tx, &provider)).await.is_err());
+    }
+}
+
+#[tokio::test]
+async fn settings_of_a_newer_version_prevent_only_a_change_of_the_settings() {
+    let store = Store::system();
+    let _leader = lead_alone(&store);
+    let cluster = Cluster { id: "c".into(), spec: Some(spec(&[LIMIT])), ..Cluster::default() };
+    store.update(|tx| tx.create(cluster)).await.unwrap();
+    let newer = ClusterSettings::default();
+    store.update(|tx| store_unreadable(tx, &newer, Flaw::Newer)).await.unwrap();
+    store.update(settings::reconcile).await.unwrap();
+    store.update(|tx| settings::store_labelled(tx, &spec(&[LIMIT]))).await.unwrap();
+    assert!(store.update(|tx| settings::store_labelled(tx, &spec(&[]))).await.is_err());
+    assert!(get::<ClusterSettings>(&store.view(), &newer.key()).is_err());
+    assert!(settings::current(&store.view()).lost_nodes_at_once.is_some());
 }

@@ -3,7 +3,7 @@
 use skep_proto::skep::{IdentityProvider, StackPolicy, User, UserAuthority};
 use skep_store::Tables;
 
-use crate::{Typed, get, stored};
+use crate::{ReadError, Typed, get, stored};
 
 /// There is one CA.
 const AUTHORITY_KEY: [&str; 0] = [];
@@ -48,14 +48,14 @@ impl Typed for StackPolicy {
     }
 }
 
-/// The user or group with exactly this name. One that cannot be read has no rights.
-pub fn user(tables: &Tables, name: &str) -> Option<User> {
-    get(tables, &[name]).ok().flatten()
+/// The user or group with exactly this name.
+pub fn user(tables: &Tables, name: &str) -> Result<Option<User>, ReadError> {
+    get(tables, &[name])
 }
 
 /// The CA of users.
-pub fn authority(tables: &Tables) -> Option<UserAuthority> {
-    get(tables, &AUTHORITY_KEY).ok().flatten()
+pub fn authority(tables: &Tables) -> Result<Option<UserAuthority>, ReadError> {
+    get(tables, &AUTHORITY_KEY)
 }
 
 /// Whether the swarm has ever had a user or a provider.
@@ -64,11 +64,9 @@ pub fn is_enabled(tables: &Tables) -> bool {
 }
 
 /// The policy of a stack; an empty one if none is stored.
-pub fn policy(tables: &Tables, stack: &str) -> StackPolicy {
-    get(tables, &[stack])
-        .ok()
-        .flatten()
-        .unwrap_or_else(|| StackPolicy { stack: stack.to_owned(), exceptions: Vec::new() })
+pub fn policy(tables: &Tables, stack: &str) -> Result<StackPolicy, ReadError> {
+    let empty = || StackPolicy { stack: stack.to_owned(), exceptions: Vec::new() };
+    Ok(get(tables, &[stack])?.unwrap_or_else(empty))
 }
 
 /// Whether resources of this kind hold keys or digests, which no reply may contain.

@@ -12,7 +12,7 @@ use skep_store::{By, Object as _, StoreError, Tables, Tx};
 
 use crate::{
     ReadError, Typed, name,
-    read::{decode, stored, type_url},
+    read::{check_version, get, stored, type_url},
 };
 
 /// The length of SwarmKit's IDs.
@@ -29,8 +29,26 @@ pub enum Write {
     Remove(Arc<Resource>),
 }
 
-/// Creates or replaces an object. A damaged one is replaced, one of a newer version is not.
+/// Why a transaction that reads or writes typed objects has failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RecordError {
+    /// A stored object cannot be read, so it was not changed.
+    #[error(transparent)]
+    Unreadable(#[from] ReadError),
+    /// The store has refused a change.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// Creates or replaces an object. Fails if the stored one cannot be read.
 pub fn put<T: Typed>(tables: &Tables, object: &T) -> Result<Write, ReadError> {
+    get::<T>(tables, &object.key())?;
+    repair(tables, object)
+}
+
+/// Like [`put`], but also replaces a damaged object. Use it only for an object that is computed
+/// from other data, so that nothing is lost.
+pub fn repair<T: Typed>(tables: &Tables, object: &T) -> Result<Write, ReadError> {
     let payload = Some(Any { type_url: type_url::<T>(), value: object.encode_to_vec() });
     let key = object.key();
     let Some(old) = stored::<T>(tables, &key) else {
@@ -43,27 +61,36 @@ pub fn put<T: Typed>(tables: &Tables, object: &T) -> Result<Write, ReadError> {
             meta: None,
         }));
     };
-    if let Err(newer @ ReadError::Newer(_)) = decode::<T>(old) {
-        return Err(newer);
-    }
+    check_version::<T>(old)?;
     let Resource { id, meta, annotations, kind, .. } = &**old;
     let (id, annotations, kind) = (id.clone(), annotations.clone(), kind.clone());
     Ok(Write::Update(Resource { id, meta: *meta, annotations, kind, payload }))
 }
 
-/// Removes the object with this key, if there is one.
+/// Removes the object with this key, if there is one. The caller must have checked its version.
 pub fn remove<T: Typed>(tables: &Tables, key: &[impl AsRef<str>]) -> Option<Write> {
     stored::<T>(tables, key).map(|resource| Write::Remove(resource.clone()))
 }
 
-/// Creates or replaces an object in a transaction. One of a newer version stays.
-pub fn save<T: Typed>(tx: &mut Tx, object: &T) -> Result<(), StoreError> {
-    put(tx, object).map_or(Ok(()), |write| write.apply(tx))
+/// Creates or replaces an object in a transaction. Fails if the stored one cannot be read.
+pub fn save<T: Typed>(tx: &mut Tx, object: &T) -> Result<(), RecordError> {
+    Ok(put(tx, object)?.apply(tx)?)
 }
 
-/// Removes the object with this key in a transaction, if there is one.
-pub fn delete<T: Typed>(tx: &mut Tx, key: &[impl AsRef<str>]) -> Result<(), StoreError> {
-    remove::<T>(tx, key).map_or(Ok(()), |write| write.apply(tx))
+/// Removes the object with this key in a transaction, if there is one. Fails if it cannot be read.
+pub fn delete<T: Typed>(tx: &mut Tx, key: &[impl AsRef<str>]) -> Result<(), RecordError> {
+    get::<T>(tx, key)?;
+    Ok(remove::<T>(tx, key).map_or(Ok(()), |write| write.apply(tx))?)
+}
+
+/// Removes the object with this key if it is damaged, and returns whether it was. Use it only when
+/// an operator has asked to drop what the object stands for.
+pub fn delete_damaged<T: Typed>(tx: &mut Tx, key: &[impl AsRef<str>]) -> Result<bool, StoreError> {
+    let is_damaged = matches!(get::<T>(tx, key), Err(ReadError::Damaged(_)));
+    match remove::<T>(tx, key).filter(|_| is_damaged) {
+        Some(write) => write.apply(tx).map(|()| true),
+        None => Ok(false),
+    }
 }
 
 /// The extension that registers a kind. It must exist before the first resource of the kind.

@@ -61,7 +61,14 @@ impl Unused {
             if unused.payloads.is_empty() && unused.networks.is_empty() {
                 break;
             }
-            record.content(tables).inspect(|content| unused.keep(content));
+            match record.content(tables) {
+                Some(content) => unused.keep(content),
+                // Content that cannot be read may need any of them.
+                None if record.has_unreadable_part(tables) => {
+                    return Unused { payloads: Vec::new(), networks: Vec::new() };
+                }
+                None => {}
+            }
         }
         unused
     }

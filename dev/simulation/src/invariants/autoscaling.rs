@@ -32,7 +32,10 @@ impl Autoscaling {
                 "autoscale",
                 format_args!("{} from {from} to {to}", if to > from { "up" } else { "down" }),
             );
-            let last = skep_resources::autoscaling::get(change.new, &new.id).decisions.pop();
+            let last = skep_resources::autoscaling::get(change.new, &new.id)
+                .expect("the simulation stores only readable records")
+                .decisions
+                .pop();
             let wrong = if to > from && self.has_shrunk {
                 "it grows after it has shrunk"
             } else if to < from && now + COMMIT_DELAY_MAX < self.grown_at + WINDOW {

@@ -31,7 +31,9 @@ pub fn check(change: &Change) -> Result<(), Violation> {
 
 /// The most canaries of the current step; `None` without a canary update.
 fn share(tables: &Tables, service: &Service) -> Option<usize> {
-    let step = skep_resources::canary::get(tables, service)?.step as usize;
+    let step = skep_resources::canary::get(tables, service)
+        .expect("the simulation stores only readable records")?
+        .step as usize;
     let tasks = match mode(service)? {
         Mode::Replicated(replicated) => replicated.replicas as usize,
         _ => tables.all::<Node>().filter(|node| !is_ours(node.description.as_ref())).count(),

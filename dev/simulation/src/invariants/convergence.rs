@@ -163,6 +163,7 @@ fn check_count(
         }
         Some(Mode::ReplicatedJob(job)) if !waits_for_room => {
             match skep_resources::job_schedule::get(tables, &service.id)
+                .expect("the simulation stores only readable records")
                 .runs
                 .iter()
                 .rfind(|run| run.number > 0)

@@ -12,7 +12,9 @@ use crate::Violation;
 
 pub fn check(change: &Change) -> Result<(), Violation> {
     for (old, new) in change.of::<Service>().filter_map(|(old, new)| old.zip(new)) {
-        let (before, after) = (list(change.old, &new.id), list(change.new, &new.id));
+        let [before, after] = [change.old, change.new].map(|tables| {
+            list(tables, &new.id).expect("the simulation stores only readable records")
+        });
         let last_worked =
             |all: &[ServiceRevision]| all.iter().rfind(|one| one.has_worked).map(|one| one.number);
         let has_old_task = |one: &ServiceRevision| {

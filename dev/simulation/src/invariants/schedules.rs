@@ -30,7 +30,9 @@ impl Schedules {
         for task in change.of::<Task>().filter_map(|(old, new)| new.filter(|_| old.is_none())) {
             let service = change.new.get_text::<Service>(&task.service_id);
             if service.is_some_and(|service| labels::has(service, labels::CRON)) {
-                let runs = job_schedule::get(change.new, &task.service_id).runs;
+                let runs = job_schedule::get(change.new, &task.service_id)
+                    .expect("the simulation stores only readable records")
+                    .runs;
                 let iteration = task.job_iteration.unwrap_or_default().index;
                 if !runs.iter().any(|run| run.iteration == iteration && run.number > 0) {
                     return Err(violation!(

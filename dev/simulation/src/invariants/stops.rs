@@ -59,7 +59,7 @@ fn has_reason(tables: &Tables, before: &Tables, task: &Task) -> bool {
     };
     is_outdated(service, task)
         || is_surplus(service, before)
-        || skep_resources::canary::get(tables, service).is_some()
+        || skep_resources::canary::is_in_progress(tables, service)
             && canaries::slots(before, service).len() > 1
         || must_leave(node, task)
         || is_moving(tables, task)

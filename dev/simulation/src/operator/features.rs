@@ -24,16 +24,14 @@ pub fn random_call(tables: &Tables, rng: &mut StdRng) -> Option<Call> {
     let mut calls = Vec::new();
     for service in tables.all::<Service>().filter(|service| !specs::is_of_stack(service)) {
         let (name, service_id) = (names::service(service), || service.id.clone());
-        if canary::get(tables, service).is_some() {
+        if canary::is_in_progress(tables, service) {
             calls.push(promote(service, rng.random_bool(0.3)));
             calls.push(Call::new(
                 format!("abort: {name}"),
                 Request::Abort(AbortCanariesRequest { selector: selector(service) }),
             ));
         }
-        if let Some(number) =
-            revision::list(tables, &service.id).iter().map(|revision| revision.number).choose(rng)
-        {
+        if let Some(number) = revision::numbers(tables, &service.id).into_iter().choose(rng) {
             let request = RestoreRevisionRequest { service_id: service_id(), number };
             calls.push(Call::new(
                 format!("roll back to {number}: {name}"),
@@ -70,7 +68,7 @@ pub fn repair(tables: &Tables, service: &Service) -> Option<Call> {
     if let Some(task) = unassigned(tables, service).find(has_lost_node) {
         return Some(release(service, task));
     }
-    canary::get(tables, service)?;
+    canary::get(tables, service).ok()??;
     let mut tasks = tables
         .all::<Task>()
         .filter(|task| task.service_id == service.id && is_alive(task))

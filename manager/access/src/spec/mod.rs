@@ -23,6 +23,7 @@ use skep_proto::{
         Annotations, ContainerSpec, Driver, NetworkSpec, Service, ServiceSpec, task_spec::Runtime,
     },
 };
+use skep_resources::ReadError;
 use skep_store::{Kind, Object, Tables};
 
 pub(crate) use self::{image::repository, resources::replicas};
@@ -43,6 +44,8 @@ pub struct Checker<'c> {
     tables: &'c Tables,
     stack: &'c str,
     policy: Policy,
+    /// A policy can also set limits, so every spec is refused if it cannot be read.
+    policy_error: Option<ReadError>,
     shows_names: bool,
     /// What is not allowed, and the exception for it.
     missing: RefCell<Vec<(String, Exception)>>,
@@ -50,10 +53,12 @@ pub struct Checker<'c> {
 
 impl<'c> Checker<'c> {
     pub fn new(tables: &'c Tables, stack: &'c str) -> Checker<'c> {
+        let policy = Policy::of(tables, stack);
         Checker {
             tables,
             stack,
-            policy: Policy::of(tables, stack),
+            policy_error: policy.as_ref().err().cloned(),
+            policy: policy.unwrap_or_default(),
             shows_names: false,
             missing: RefCell::default(),
         }
@@ -227,6 +232,9 @@ impl<'c> Checker<'c> {
         checked: Checked,
     ) -> Result<(), Refusal> {
         let missing = self.missing.take();
+        if let Some(error) = &self.policy_error {
+            return Err(Refusal::Denied(format!("cannot read the stack's policy: {error}")));
+        }
         let why = match (checked, missing.first()) {
             (Ok(()), None) => return Ok(()),
             (Ok(()), Some((why, _))) => format!("{why}{}", self.advice(&missing)),

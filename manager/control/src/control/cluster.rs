@@ -79,14 +79,15 @@ pub(super) async fn update(
         .write(|tx| {
             let mut cluster: Cluster = at_version(tx, &request.cluster_id, version)?;
             let mut spec = spec.clone();
-            settings::keep_replaced_labels(&cluster.spec.take().unwrap_or_default(), &mut spec);
+            let old = cluster.spec.take().unwrap_or_default();
+            settings::keep_replaced_labels(&old, &mut spec);
             cluster.spec = Some(spec);
             cluster.root_ca = Some(root_ca);
             purge_blacklist(&mut cluster, tx.now());
             rotate_join_tokens(&mut cluster, &rotation);
             lock_or_unlock(&mut cluster, rotation.manager_unlock_key);
             let cluster = tx.update(cluster)?;
-            settings::store_labelled(tx)?;
+            settings::store_labelled(tx, &old)?;
             Ok(cluster)
         })
         .await?;

@@ -6,6 +6,7 @@
 
 use skep_objects::quote::shown;
 use skep_raft_group::RaftGroupError;
+use skep_resources::{ReadError, RecordError};
 use skep_store::{Kind, Refusal, StoreError, UpdateError};
 use tonic::{Code, Status};
 
@@ -103,6 +104,21 @@ impl ControlError {
             ControlError::Refused(_) | ControlError::Unreadable(_) => Code::Unavailable,
             ControlError::Unknown => Code::Unknown,
             ControlError::Internal(_) => Code::Internal,
+        }
+    }
+}
+
+impl From<ReadError> for ControlError {
+    fn from(error: ReadError) -> ControlError {
+        ControlError::Precondition(error.to_string())
+    }
+}
+
+impl From<RecordError> for ControlError {
+    fn from(error: RecordError) -> ControlError {
+        match error {
+            RecordError::Unreadable(error) => error.into(),
+            RecordError::Store(error) => error.into(),
         }
     }
 }

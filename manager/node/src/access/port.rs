@@ -108,7 +108,7 @@ fn hosts(access: &Access, stored: &[String]) -> Vec<String> {
 impl skep_api::listener::UserPort for UserPort {
     fn server_config(&self) -> Option<Arc<ServerConfig>> {
         let access = self.access.get().filter(|_| self.servers.get().is_some())?;
-        let authority = users::authority(&access.store.view())?;
+        let authority = users::authority(&access.store.view()).ok()??;
         let hosts = hosts(access, &authority.hosts);
         let mut tls = self.tls.lock();
         if tls

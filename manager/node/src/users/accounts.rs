@@ -66,21 +66,19 @@ pub(super) fn check_stack(stack: &str) -> Result<(), ControlError> {
     }
 }
 
-/// Stores an object, or fails if a newer version has written it.
+/// Stores an object, or fails if the stored one cannot be read.
 pub(super) fn save(tx: &mut Tx, object: &impl Typed) -> Result<(), ControlError> {
-    let write = skep_resources::put(tx, object)
-        .map_err(|error| ControlError::Precondition(error.to_string()))?;
-    Ok(write.apply(tx)?)
+    Ok(skep_resources::save(tx, object)?)
 }
 
 pub(super) fn user(tables: &Tables, name: &str) -> Result<User, ControlError> {
-    users::user(tables, name).ok_or_else(|| {
+    users::user(tables, name)?.ok_or_else(|| {
         ControlError::Absent(format!("no such user: {} (see 'skep user ls')", bare(name)))
     })
 }
 
 pub(super) fn provider(tables: &Tables, name: &str) -> Result<IdentityProvider, ControlError> {
-    let found = skep_resources::get(tables, &[name]).ok().flatten();
+    let found = skep_resources::get(tables, &[name])?;
     found.ok_or_else(|| {
         ControlError::Absent(format!(
             "no such provider: {} (see 'skep user provider ls')",
@@ -100,7 +98,7 @@ pub(super) fn time(timestamp: Timestamp) -> SystemTime {
 
 /// The CA, which is created if there is none.
 pub(super) fn authority(tx: &mut Tx) -> Result<UserAuthority, ControlError> {
-    if let Some(authority) = users::authority(tx) {
+    if let Some(authority) = users::authority(tx)? {
         return Ok(authority);
     }
     let authority = UserCa::generate(time(tx.now()))
@@ -143,7 +141,7 @@ pub(super) fn add_grant(tx: &mut Tx, name: &str, grant: Grant) -> Result<(), Con
     }
     if !grant.stack.is_empty() {
         // The policy reserves the names of the stack.
-        save(tx, &users::policy(tx, &grant.stack))?;
+        save(tx, &users::policy(tx, &grant.stack)?)?;
     }
     user.grants.push(grant);
     save(tx, &user)

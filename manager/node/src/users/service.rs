@@ -11,7 +11,7 @@ use skep_proto::{
     skep::{self, CredentialKind, IdentityProvider, StackPolicy, User, users_server::Users},
     swarmkit::Service,
 };
-use skep_resources::users;
+use skep_resources::{ReadError, users};
 use skep_store::{BATCH_CHANGES_MAX, Object as _, Tables, Tx};
 use tonic::{Request, Response, Status};
 
@@ -39,7 +39,7 @@ impl Users for UsersService {
         let request = request.into_inner();
         check_name(&request.name)?;
         self.write(|tx| {
-            if users::user(tx, &request.name).is_some() {
+            if users::user(tx, &request.name)?.is_some() {
                 return Err(ControlError::Exists { what: format!("user {}", request.name) });
             }
             accounts::authority(tx)?;
@@ -54,7 +54,9 @@ impl Users for UsersService {
         _: Request<skep::ListUsersRequest>,
     ) -> Result<Response<skep::ListUsersResponse>, Status> {
         let view = self.read().await?;
-        let mut users: Vec<User> = skep_resources::list(&view, &[]).flatten().collect();
+        let mut users: Vec<User> = skep_resources::list(&view, &[])
+            .collect::<Result<_, _>>()
+            .map_err(ControlError::from)?;
         users
             .iter_mut()
             .flat_map(|user| &mut user.credentials)
@@ -69,8 +71,10 @@ impl Users for UsersService {
     ) -> Result<Response<skep::RemoveUserResponse>, Status> {
         let request = request.into_inner();
         self.write(|tx| {
-            user(tx, &request.name)?;
-            skep_resources::delete::<User>(tx, &[&request.name])?;
+            if !skep_resources::delete_damaged::<User>(tx, &[&request.name])? {
+                user(tx, &request.name)?;
+                skep_resources::delete::<User>(tx, &[&request.name])?;
+            }
             Ok(skep::RemoveUserResponse {})
         })
         .await
@@ -170,7 +174,8 @@ impl Users for UsersService {
         request: Request<skep::GetPolicyRequest>,
     ) -> Result<Response<skep::StackPolicy>, Status> {
         let request = request.into_inner();
-        Ok(Response::new(users::policy(&*self.read().await?, &request.stack)))
+        let policy = users::policy(&*self.read().await?, &request.stack);
+        Ok(Response::new(policy.map_err(ControlError::from)?))
     }
 
     async fn update_policy(
@@ -180,7 +185,7 @@ impl Users for UsersService {
         let request = request.into_inner();
         check_stack(&request.stack)?;
         self.write(|tx| {
-            let policy = updated(users::policy(tx, &request.stack), &request)?;
+            let policy = updated(users::policy(tx, &request.stack)?, &request)?;
             save(tx, &policy).map(|()| policy)
         })
         .await
@@ -211,9 +216,9 @@ impl Users for UsersService {
     ) -> Result<Response<skep::ListProvidersResponse>, Status> {
         let view = self.read().await?;
         let providers = skep_resources::list(&view, &[])
-            .flatten()
-            .map(|own| IdentityProvider { client_secret: String::new(), ..own });
-        Ok(Response::new(skep::ListProvidersResponse { providers: providers.collect() }))
+            .map(|own| Ok(IdentityProvider { client_secret: String::new(), ..own? }))
+            .collect::<Result<_, ControlError>>()?;
+        Ok(Response::new(skep::ListProvidersResponse { providers }))
     }
 
     async fn remove_provider(
@@ -331,13 +336,16 @@ fn remove_part_of_provider(tx: &mut Tx, name: &str) -> Result<bool, ControlError
     /// So many users with all their credentials fit into a transaction.
     const USERS_AT_ONCE: usize = BATCH_CHANGES_MAX / 20;
 
-    accounts::provider(tx, name)?;
+    if !matches!(skep_resources::get::<IdentityProvider>(tx, &[name]), Err(ReadError::Damaged(_))) {
+        accounts::provider(tx, name)?;
+    }
+    // An unreadable user may be the provider's, and its grants must not pass to a later one.
     let users = skep_resources::list::<User>(tx, &[])
-        .flatten()
-        .filter(|user| provider_of(&user.name) == Some(name));
-    let users: Vec<User> = users.take(USERS_AT_ONCE).collect();
+        .filter(|user| user.as_ref().map_or(true, |user| provider_of(&user.name) == Some(name)));
+    let users: Vec<User> = users.take(USERS_AT_ONCE).collect::<Result<_, _>>()?;
     users.iter().try_for_each(|user| skep_resources::delete::<User>(tx, &[&user.name]))?;
     if users.is_empty() {
+        skep_resources::delete_damaged::<IdentityProvider>(tx, &[name])?;
         skep_resources::delete::<IdentityProvider>(tx, &[name])?;
     }
     Ok(users.is_empty())

@@ -44,6 +44,7 @@ impl Authentication for UsersService {
             .filter(|provider| provider.is_interactive);
         Ok(Response::new(skep::GetSignInOptionsResponse {
             ca_digest: users::authority(&view)
+                .map_err(ControlError::from)?
                 .map(|authority| CaDigest::of(&authority.certificate).to_string())
                 .unwrap_or_default(),
             providers: providers.map(|provider| provider.name).collect(),
@@ -156,7 +157,7 @@ fn start_session(
     let all_groups: Vec<String> =
         person.groups.iter().map(|group| format!("{}:{group}", provider.name)).collect();
     let has_grants =
-        |name: &String| users::user(tx, name).is_some_and(|user| !user.grants.is_empty());
+        |name: &String| matches!(users::user(tx, name), Ok(Some(user)) if !user.grants.is_empty());
     let groups: Vec<String> =
         all_groups.iter().filter(|group| has_grants(group)).cloned().collect();
     if groups.is_empty() && !has_grants(&name) {
@@ -167,7 +168,7 @@ fn start_session(
         )));
     }
     remove_expired(tx)?;
-    let user = users::user(tx, &name).unwrap_or_else(|| accounts::new_user(&name, tx.now()));
+    let user = users::user(tx, &name)?.unwrap_or_else(|| accounts::new_user(&name, tx.now()));
     let lifetime = if provider.is_interactive { PERSON_LIFETIME } else { PIPELINE_LIFETIME };
     let (token, _) = NewCredential {
         kind: CredentialKind::Session,

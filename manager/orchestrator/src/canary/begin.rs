@@ -6,18 +6,25 @@ use skep_proto::{
     skep::Canary,
     swarmkit::{Service, ServiceSpec, UpdateStatus, update_status::UpdateState},
 };
+use skep_resources::ReadError;
 use skep_store::Tables;
 
 use super::CanaryUpdate;
 use crate::{dirty::has_same_containers, slot::replicas, update::config};
 
-/// Engines have one load balancer for all tasks of a service.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "canaries share the ports and the endpoint mode of the other tasks; change these in an update of their own, while no \
-     canary runs"
-)]
-pub struct PortsChange;
+/// Why a new spec is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BeginError {
+    /// Engines have one load balancer for all tasks of a service.
+    #[error(
+        "canaries share the ports and the endpoint mode of the other tasks; change these in an \
+         update of their own, while no canary runs"
+    )]
+    PortsChange,
+    /// The record of the canary update in progress cannot be read.
+    #[error(transparent)]
+    Unreadable(#[from] ReadError),
+}
 
 /// The canary update for `new`, which is `old` with its next spec. If there is one, `new` gets the stable spec as its previous
 /// one, and its update status. `version` is that of the store.
@@ -27,10 +34,10 @@ pub fn begin(
     new: &mut Service,
     version: u64,
     now: Timestamp,
-) -> Result<Option<Canary>, PortsChange> {
+) -> Result<Option<Canary>, BeginError> {
     let (Some(old_spec), Some(spec)) = (&old.spec, &new.spec) else { return Ok(None) };
     let Ok(Some(policy)) = ServiceSettings::of(spec).canary_policy() else { return Ok(None) };
-    let running = skep_resources::canary::get(tables, old);
+    let running = skep_resources::canary::get(tables, old)?;
     if running.is_none() && has_same_containers(&old_spec.task, &spec.task) {
         return Ok(None);
     }
@@ -47,7 +54,7 @@ pub fn begin(
         return Ok(None);
     }
     if stable.endpoint.clone().unwrap_or_default() != spec.endpoint.clone().unwrap_or_default() {
-        return Err(PortsChange);
+        return Err(BeginError::PortsChange);
     }
 
     let continued = running.filter(|_| has_same_containers(&old_spec.task, &spec.task));

@@ -8,7 +8,8 @@ use skep_proto::{
     skep::Canary,
     swarmkit::{Service, update_status::UpdateState},
 };
-use skep_store::{StoreError, Tables, Tx};
+use skep_resources::RecordError;
+use skep_store::{Tables, Tx};
 
 use super::CanaryUpdate;
 use crate::update::report;
@@ -20,8 +21,8 @@ pub fn of_stack(tables: &Tables, stack: &str) -> Vec<Arc<Service>> {
 }
 
 /// Begins the next step, or after the last one the update of all slots.
-pub fn promote(tx: &mut Tx, service: &Service) -> Result<(), StoreError> {
-    let Some(mut canary) = CanaryUpdate::of(tx, service) else { return Ok(()) };
+pub fn promote(tx: &mut Tx, service: &Service) -> Result<(), RecordError> {
+    let Some(mut canary) = CanaryUpdate::of(tx, service)? else { return Ok(()) };
     let mut service = service.clone();
     // The update counts the failures since then.
     service.update_status.get_or_insert_default().started_at = Some(tx.now());
@@ -44,7 +45,7 @@ pub fn promote(tx: &mut Tx, service: &Service) -> Result<(), StoreError> {
 }
 
 /// Returns all canaries to the stable spec at once.
-pub fn abort(tx: &mut Tx, service: &Service, why: &str) -> Result<(), StoreError> {
+pub fn abort(tx: &mut Tx, service: &Service, why: &str) -> Result<(), RecordError> {
     let mut aborted = service.clone();
     aborted.update_status.get_or_insert_default().started_at = Some(tx.now());
     report::roll_back(tx, aborted, format!("{ABORTED_MESSAGE}{why}"))
@@ -55,7 +56,7 @@ pub(crate) fn abort_with_stack(
     tx: &mut Tx,
     service: &Service,
     why: &str,
-) -> Result<(), StoreError> {
+) -> Result<(), RecordError> {
     abort(tx, service, why)?;
     let others = labels::stack(service).map(|stack| of_stack(tx, stack)).unwrap_or_default();
     let why = format!("the canary of {} has failed", skep_objects::names::service(service));

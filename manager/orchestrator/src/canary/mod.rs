@@ -20,11 +20,12 @@ use skep_proto::{
     skep::Canary,
     swarmkit::{Node, Service, update_status::UpdateState},
 };
-use skep_store::{StoreError, Tables, Tx};
+use skep_resources::{ReadError, RecordError};
+use skep_store::{Tables, Tx};
 
 pub(crate) use self::commands::abort_with_stack;
 pub use self::{
-    begin::{PortsChange, begin},
+    begin::{BeginError, begin},
     commands::{abort, of_stack, promote},
 };
 use crate::{
@@ -36,20 +37,18 @@ use crate::{
 /// A canary update that is under way.
 #[derive(Clone, Debug)]
 pub struct CanaryUpdate {
-    /// What is stored.
+    /// The stored progress.
     pub record: Canary,
-    /// What the labels say.
+    /// The policy in the labels.
     pub policy: CanaryPolicy,
 }
 
 impl CanaryUpdate {
     /// The canary update of a service.
-    pub fn of(tables: &Tables, service: &Service) -> Option<CanaryUpdate> {
-        let record = skep_resources::canary::get(tables, service)?;
-        Some(CanaryUpdate {
-            record,
-            policy: ServiceSettings::of_service(service).canary_policy().ok()??,
-        })
+    pub fn of(tables: &Tables, service: &Service) -> Result<Option<CanaryUpdate>, ReadError> {
+        let Some(record) = skep_resources::canary::get(tables, service)? else { return Ok(None) };
+        let policy = ServiceSettings::of_service(service).canary_policy().ok().flatten();
+        Ok(policy.map(|policy| CanaryUpdate { record, policy }))
     }
 
     /// How many slots are canaries at this step.
@@ -77,7 +76,7 @@ impl CanaryUpdate {
         mut service: Service,
         state: UpdateState,
         message: String,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), RecordError> {
         let status = service.update_status.get_or_insert_default();
         status.set_state(state);
         status.message = message;
@@ -116,7 +115,7 @@ impl SlotService {
 /// The service of a slot, with the spec that applies there.
 pub(crate) fn service_at(tables: &Tables, at: SlotId) -> Option<SlotService> {
     let service = tables.get::<Service>(&at.service)?;
-    let is_stable = skep_resources::canary::get(tables, service).is_some()
+    let is_stable = skep_resources::canary::is_in_progress(tables, service)
         && !slots::is_canary(tables, service, &tasks_at(tables, at));
     Some(if is_stable { SlotService::stable(service) } else { SlotService::current(service) })
 }

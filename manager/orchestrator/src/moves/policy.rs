@@ -171,7 +171,7 @@ fn update_wait(tables: &Tables, service: &Service) -> Option<MoveWait> {
     let stored =
         tables.get_text::<Service>(&service.id).filter(|stored| step_message(stored).is_some());
     if stored
-        .and_then(|stored| skep_resources::canary::get(tables, stored))
+        .and_then(|stored| skep_resources::canary::get(tables, stored).ok()?)
         .is_some_and(|canary| canary.is_holding)
     {
         return None;

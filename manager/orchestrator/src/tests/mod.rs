@@ -12,6 +12,7 @@ mod removal;
 mod replicas;
 mod restarts;
 mod task_sources;
+mod unreadable_records;
 mod updates;
 mod watchdog;
 mod world;

@@ -76,9 +76,9 @@ async fn a_stable_task_keeps_its_role_through_scaling_restarts_and_moves() {
 
     // Tasks move only while the step holds, which the supervisor records.
     let mut canary = crate::canary::CanaryUpdate::of(&world.store.view(), &world.service(id));
-    let record = &mut canary.as_mut().unwrap().record;
+    let record = &mut canary.as_mut().unwrap().as_mut().unwrap().record;
     record.is_holding = true;
-    world.write(|tx| skep_resources::save(tx, record)).await;
+    world.write_records(|tx| skep_resources::save(tx, record)).await;
     let node = stable_task(&world, id).node_id;
     world.empty(&node, Drain::default()).await;
     world.pass(seconds(60)).await;

@@ -97,7 +97,8 @@ impl Judge {
         service: &Service,
         now: Instant,
     ) -> Option<Verdict> {
-        let canary = CanaryUpdate::of(tables, service);
+        // A canary whose record cannot be read stays as it is. The orchestrator logs that.
+        let canary = CanaryUpdate::of(tables, service).ok()?;
         let step = canary.as_ref().map(|canary| canary.record.step);
         let stage = Some((service.spec_version.unwrap_or_default().index, step));
         if self.stage != stage {

@@ -9,8 +9,9 @@ use skep_proto::{
         update_status::UpdateState,
     },
 };
+use skep_resources::RecordError;
 use skep_scheduler::STOP_FIRST;
-use skep_store::{StoreError, Tables, Tx};
+use skep_store::{Tables, Tx};
 
 use super::config::is_aborted;
 use crate::{canary, records::record_new_spec};
@@ -42,7 +43,7 @@ pub(in super::super) fn write(
     id: ServiceId,
     version: Option<Version>,
     outcome: UpdateOutcome,
-) -> Result<(), StoreError> {
+) -> Result<(), RecordError> {
     let Some(service) = tx.get::<Service>(&id) else { return Ok(()) };
     if service.spec_version != version {
         return Ok(());
@@ -70,13 +71,13 @@ pub(in super::super) fn write(
             return fail(tx, service, FailureAction::Rollback, &failure);
         }
         // Only a step is complete, which the supervisor reports.
-        UpdateOutcome::Completed if skep_resources::canary::get(tx, &service).is_some() => {}
+        UpdateOutcome::Completed if skep_resources::canary::is_in_progress(tx, &service) => {}
         UpdateOutcome::Completed => complete(&mut service, now),
     }
     store(tx, service)
 }
 
-fn store(tx: &mut Tx, service: Service) -> Result<(), StoreError> {
+fn store(tx: &mut Tx, service: Service) -> Result<(), RecordError> {
     if tx.get_text::<Service>(&service.id).is_some_and(|stored| **stored != service) {
         tx.update(service)?;
     }
@@ -89,10 +90,10 @@ pub(super) fn fail(
     mut service: Service,
     action: FailureAction,
     failure: &str,
-) -> Result<(), StoreError> {
+) -> Result<(), RecordError> {
     let why = match action {
         FailureAction::Rollback if service.update_status.is_none() => return Ok(()),
-        FailureAction::Rollback if skep_resources::canary::get(tx, &service).is_some() => {
+        FailureAction::Rollback if skep_resources::canary::is_in_progress(tx, &service) => {
             return canary::abort_with_stack(tx, &service, failure);
         }
         FailureAction::Rollback if service.previous_spec.is_some() => {
@@ -127,7 +128,7 @@ fn pause(service: &mut Service, message: String) {
 }
 
 /// Returns the service to its previous spec, and drops the present one.
-pub(crate) fn roll_back(tx: &mut Tx, old: Service, message: String) -> Result<(), StoreError> {
+pub(crate) fn roll_back(tx: &mut Tx, old: Service, message: String) -> Result<(), RecordError> {
     let mut service = old.clone();
     let (Some(current), Some(mut previous)) = (&old.spec, service.previous_spec.take()) else {
         return Ok(());

@@ -12,9 +12,8 @@ use skep_proto::{
     ids::ServiceId,
     swarmkit::{Service, update_status::UpdateState},
 };
-use skep_store::{
-    Commit, Event, Kind, Lagged, Selector, Store, StoreError, Tables, Tx, UpdateError, Watcher,
-};
+use skep_resources::RecordError;
+use skep_store::{Commit, Event, Kind, Lagged, Selector, Store, Tables, Tx, UpdateError, Watcher};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until},
@@ -134,8 +133,10 @@ impl Supervisor {
             verdicts.extend(
                 judge.judge(tables, service, now).map(|verdict| (service.clone(), verdict)),
             );
-            let Some(gate) =
-                CanaryUpdate::of(tables, service).and_then(|canary| canary.policy.gate)
+            let Some(gate) = CanaryUpdate::of(tables, service)
+                .ok()
+                .flatten()
+                .and_then(|canary| canary.policy.gate)
             else {
                 continue;
             };
@@ -163,7 +164,7 @@ fn is_supervised(service: &Service) -> bool {
 }
 
 /// Carries a verdict out, unless the service has changed since it was judged.
-fn apply(tx: &mut Tx, judged: &Service, verdict: &Verdict) -> Result<(), StoreError> {
+fn apply(tx: &mut Tx, judged: &Service, verdict: &Verdict) -> Result<(), RecordError> {
     if tx.get_text::<Service>(&judged.id).is_none_or(|stored| stored.meta != judged.meta) {
         return Ok(());
     }
@@ -176,7 +177,7 @@ fn apply(tx: &mut Tx, judged: &Service, verdict: &Verdict) -> Result<(), StoreEr
         Verdict::Starting(detail) => (detail, false, false),
         Verdict::Holding { detail, is_ready } => (detail, true, *is_ready),
     };
-    let Some(mut canary) = CanaryUpdate::of(tx, judged) else { return Ok(()) };
+    let Some(mut canary) = CanaryUpdate::of(tx, judged)? else { return Ok(()) };
     let message = canary.message(detail);
     if step_message(judged) == Some(&message) && canary.record.is_holding == is_holding {
         return Ok(());

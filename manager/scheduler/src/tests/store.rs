@@ -2,7 +2,13 @@
 
 use rand::{SeedableRng, rngs::StdRng};
 use skep_ca::Clock;
-use skep_proto::ids::TaskId;
+use skep_objects::labels::STICKY;
+use skep_proto::{
+    ids::TaskId,
+    skep::StickySlot,
+    swarmkit::{Annotations, Service, ServiceSpec, service_spec::Mode},
+};
+use skep_resources::testing::{Flaw, store_unreadable};
 use skep_store::{Kind, Selector, Store, solo::lead_alone};
 use tokio::time::timeout;
 
@@ -111,4 +117,38 @@ async fn a_decision_on_what_has_changed_is_not_written() {
         Ok::<_, skep_store::StoreError>(())
     });
     tx.await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sticky_task_with_an_unreadable_record_stays_pending_and_says_why() {
+    for flaw in Flaw::ALL {
+        let store = store();
+        let _solo = lead_alone(&store);
+        let pending = task("db.1");
+        let labels = [(STICKY.to_owned(), "true".to_owned())].into();
+        let spec = ServiceSpec {
+            annotations: Some(Annotations { name: "db".into(), labels, ..Default::default() }),
+            mode: Some(Mode::Replicated(Default::default())),
+            ..Default::default()
+        };
+        let db = Service { id: pending.service_id.clone(), spec: Some(spec), ..Default::default() };
+        let record = StickySlot { service_name: "db".into(), slot: 1, ..Default::default() };
+        store.update(|tx| tx.create(db)).await.unwrap();
+        store.update(|tx| tx.create(node("n1"))).await.unwrap();
+        store.update(|tx| store_unreadable(tx, &record, flaw)).await.unwrap();
+        put(&store, [pending]).await;
+        let scheduler = tokio::spawn(run(store.clone(), Clock::system()));
+        // Virtual time passes only if the scheduler is idle.
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        let held = until(&store, crate::decision::is_held).await.remove(0);
+        assert!(held.node_id.is_empty());
+        assert!(held.status.as_ref().unwrap().err.contains("skep.sticky-slot/db/1/"));
+
+        let mut pinned = Task::clone(&held);
+        skep_proto::sticky::pin(&mut pinned, "n1".parse().ok());
+        store.update(|tx| tx.update(pinned)).await.unwrap();
+        until(&store, is_assigned).await;
+        assert!(skep_resources::sticky::get(&store.view(), "db", 1).is_err());
+        scheduler.abort();
+    }
 }

@@ -49,7 +49,8 @@ pub fn register(registry: &mut Registry, tables: &Tables, samples: &Samples) {
     for service in
         tables.all::<Service>().filter(|service| labels::has(service, labels::AUTOSCALE_MAX))
     {
-        let is_holding = !skep_resources::autoscaling::get(tables, &service.id).hold.is_empty();
+        let record = skep_resources::autoscaling::get(tables, &service.id);
+        let is_holding = !record.is_ok_and(|record| record.hold.is_empty());
         holds(names::service(service), u8::from(is_holding).into());
     }
 }

@@ -56,7 +56,7 @@ pub fn register(registry: &mut Registry, tables: &Tables) {
         }
     }
     for service in tables.all::<Service>() {
-        if let Some(canary) = CanaryUpdate::of(tables, service) {
+        if let Ok(Some(canary)) = CanaryUpdate::of(tables, service) {
             step(service).set(i64::from(canary.record.step) + 1);
             awaits(service).set(awaits_promotion(service).into());
         }
@@ -68,8 +68,9 @@ pub fn register(registry: &mut Registry, tables: &Tables) {
         {
             revision(service).set(last.saturating_add(1));
         }
-        if is_scheduled(service) {
-            let record = job_schedule::get(tables, &service.id);
+        if is_scheduled(service)
+            && let Ok(record) = job_schedule::get(tables, &service.id)
+        {
             success(service).set(record.last_success_at.unwrap_or_default().seconds);
             let last = record.runs.iter().rfind(|run| run.finished_at.is_some());
             failed(service).set(last.is_some_and(|run| run.state().is_failure()).into());

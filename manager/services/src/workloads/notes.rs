@@ -41,16 +41,20 @@ pub fn warnings(tables: &Tables, spec: &ServiceSpec) -> Vec<String> {
 pub fn of_service(tables: &Tables, service: &Service, now: SystemTime) -> Vec<String> {
     let name = names::service(service);
     let mut notes = of_spec(tables, service, now);
-    if CanaryUpdate::of(tables, service).is_some() {
-        notes.push(format!("'skep service promote {name}' continues the update, and 'skep service abort {name}' goes back"));
+    match CanaryUpdate::of(tables, service) {
+        Ok(Some(_)) => notes.push(format!("'skep service promote {name}' continues the update, and 'skep service abort {name}' goes back")),
+        Ok(None) => {}
+        Err(error) => notes.push(format!("the update is held, because {error}")),
     }
-    if let Some(last) = skep_resources::revision::list(tables, &service.id).last() {
+    if let Some(last) = skep_resources::revision::numbers(tables, &service.id).last() {
         notes.push(format!(
             "this is revision {}; see 'skep service history {name}'",
-            last.number.saturating_add(1)
+            last.saturating_add(1)
         ));
     }
-    if let Some(last) = skep_resources::autoscaling::get(tables, &service.id).decisions.last() {
+    if let Ok(record) = skep_resources::autoscaling::get(tables, &service.id)
+        && let Some(last) = record.decisions.last()
+    {
         let time = skep_proto::prost_types::Timestamp { nanos: 0, ..last.time.unwrap_or_default() };
         notes.push(format!(
             "the autoscaler went from {} to {} replicas at {time}: {}",
@@ -61,8 +65,12 @@ pub fn of_service(tables: &Tables, service: &Service, now: SystemTime) -> Vec<St
         autoscale_hold(tables, service)
             .map(|why| format!("the autoscaler holds the count, because {why}")),
     );
-    if let Some(run) = job_schedule::get(tables, &service.id).runs.last() {
-        notes.push(format!("{}; see 'skep service runs {name}'", describe_run(run)));
+    match job_schedule::get(tables, &service.id).map(|mut record| record.runs.pop()) {
+        Ok(Some(run)) => {
+            notes.push(format!("{}; see 'skep service runs {name}'", describe_run(&run)))
+        }
+        Ok(None) => {}
+        Err(error) => notes.push(format!("no run starts, because {error}")),
     }
     notes
 }
@@ -85,12 +93,15 @@ fn of_spec(tables: &Tables, service: &Service, now: SystemTime) -> Vec<String> {
     let mut notes = warnings(tables, spec);
     if is_sticky(tables, service) {
         let records = skep_resources::sticky::list(tables, names::service(service));
-        let kept = records.iter().filter(|record| !record.node_id.is_empty());
+        let kept = records.iter().flatten().filter(|record| !record.node_id.is_empty());
         let slots: Vec<String> =
             kept.map(|record| format!("{} on {}", record.slot, node_name(record))).collect();
-        notes.push(match slots.is_empty() {
-            true => "it is sticky: each slot stays on its first node".to_owned(),
-            false => format!("it is sticky: slot {}", shortened(&slots)),
+        notes.push(match records {
+            Err(error) => format!("it is sticky, but {error}"),
+            Ok(_) if slots.is_empty() => {
+                "it is sticky: each slot stays on its first node".to_owned()
+            }
+            Ok(_) => format!("it is sticky: slot {}", shortened(&slots)),
         });
     }
     let settings = ServiceSettings::of(spec);
@@ -121,7 +132,9 @@ fn autoscaling(policy: &AutoscalePolicy, spec: &ServiceSpec) -> String {
 pub fn autoscale_hold(tables: &Tables, service: &Service) -> Option<String> {
     let spec = service.spec.as_ref().filter(|spec| autoscale::replicas(spec) > Some(0))?;
     labels::text(spec, labels::AUTOSCALE_MAX)?;
-    Some(skep_resources::autoscaling::get(tables, &service.id).hold).filter(|why| !why.is_empty())
+    let record = skep_resources::autoscaling::get(tables, &service.id);
+    Some(record.map_or_else(|error| error.to_string(), |record| record.hold))
+        .filter(|why| !why.is_empty())
 }
 
 fn schedule(Policy { schedule, is_suspended, .. }: &Policy, now: SystemTime) -> String {
@@ -154,7 +167,7 @@ fn node_name(record: &StickySlot) -> &str {
 /// The record of a slot whose task waits for its node.
 pub fn awaited_slot(tables: &Tables, task: &Task) -> Option<StickySlot> {
     let service = tables.get_text::<Service>(&task.service_id).filter(|_| is_waiting(task))?;
-    let record = skep_resources::sticky::get(tables, names::service(service), task.slot)?;
+    let record = skep_resources::sticky::get(tables, names::service(service), task.slot).ok()??;
     (pinned_node(task)?.as_str() == record.node_id).then_some(record)
 }
 

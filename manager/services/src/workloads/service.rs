@@ -21,8 +21,8 @@ use skep_proto::{
     swarmkit::{Node, Service, Task},
 };
 use skep_raft_group::RaftGroup;
-use skep_resources::job_schedule;
-use skep_store::{By, Store, StoreError, Tables, Tx};
+use skep_resources::{RecordError, job_schedule};
+use skep_store::{By, Store, Tables, Tx};
 use tonic::{Request, Response, Status};
 
 use skep_control::{
@@ -79,7 +79,7 @@ impl Workloads for WorkloadsService {
             match sticky::release(tx, &service_name, slot, to) {
                 Ok(slots) => Ok(ReleaseSlotsResponse { slots }),
                 Err(ReleaseError::Refused(why)) => Err(ControlError::Precondition(why)),
-                Err(ReleaseError::Store(error)) => Err(error.into()),
+                Err(ReleaseError::Record(error)) => Err(error.into()),
             }
         })
         .await
@@ -119,7 +119,7 @@ impl Workloads for WorkloadsService {
         let (id, now) = (request.into_inner().service_id, self.clock.now().into());
         let list = move |view: skep_store::View| {
             Ok(ListRevisionsResponse {
-                revisions: revisions::list(&view, wanted::<Service>(&view, &id)?, now),
+                revisions: revisions::list(&view, wanted::<Service>(&view, &id)?, now)?,
             })
         };
         self.queries.run(list).await
@@ -138,7 +138,7 @@ impl Workloads for WorkloadsService {
                     "revision {number} {why}; see 'skep service history {name}'"
                 ))
             };
-            let revision = revisions::list(tx, &current, tx.now())
+            let revision = revisions::list(tx, &current, tx.now())?
                 .into_iter()
                 .find(|revision| revision.number == number);
             let revision = revision.ok_or_else(|| refused("is not in the history"))?;
@@ -165,7 +165,7 @@ impl Workloads for WorkloadsService {
             let service = wanted::<Service>(tx, &id)?.clone();
             match skep_cron::start_now(tx, &service) {
                 Ok(number) => Ok(StartRunResponse { number }),
-                Err(skep_cron::StartError::Store(error)) => Err(error.into()),
+                Err(skep_cron::StartError::Record(error)) => Err(error.into()),
                 Err(refusal) => Err(ControlError::Precondition(refusal.to_string())),
             }
         })
@@ -181,7 +181,7 @@ impl Workloads for WorkloadsService {
             if !is_scheduled(wanted::<Service>(&view, &id)?) {
                 return Err(ControlError::Precondition("it is not a scheduled job".to_owned()));
             }
-            let mut runs = job_schedule::get(&view, &id).runs;
+            let mut runs = job_schedule::get(&view, &id)?.runs;
             for run in runs.iter_mut().filter(|run| run.state() == JobRunState::Running) {
                 run.error = last_error(&view, &id, run.iteration).unwrap_or_default();
             }
@@ -213,7 +213,7 @@ fn selected(
         Some(Target::Stack(stack)) => (canary::of_stack(tables, &stack), "stack", bare(&stack)),
         None => return Err(ControlError::argument("a service or a stack must be provided")),
     };
-    services.retain(|service| CanaryUpdate::of(tables, service).is_some());
+    services.retain(|service| !matches!(CanaryUpdate::of(tables, service), Ok(None)));
     if services.is_empty() {
         let why = format!("{group} {name} has no canaries; see 'skep {group} history {name}'");
         return Err(ControlError::Precondition(why));
@@ -223,7 +223,7 @@ fn selected(
 }
 
 fn check_ready(tables: &Tables, service: &Service) -> Result<(), ControlError> {
-    let is_ready = CanaryUpdate::of(tables, service).is_some_and(|canary| canary.record.is_ready);
+    let is_ready = CanaryUpdate::of(tables, service)?.is_some_and(|canary| canary.record.is_ready);
     if is_ready && step_message(service).is_some() {
         return Ok(());
     }
@@ -240,7 +240,7 @@ fn check_ready(tables: &Tables, service: &Service) -> Result<(), ControlError> {
 fn change_each(
     tx: &mut Tx,
     services: &[Arc<Service>],
-    change: impl Fn(&mut Tx, &Service) -> Result<(), StoreError>,
+    change: impl Fn(&mut Tx, &Service) -> Result<(), RecordError>,
 ) -> Result<CanariesResponse, ControlError> {
     let mut changed = Vec::new();
     for service in services {

@@ -20,8 +20,8 @@ use skep_proto::{
     skep::ScaleDecision,
     swarmkit::{ReplicatedService, Service, service_spec::Mode},
 };
-use skep_resources::autoscaling;
-use skep_store::{Store, StoreError, Tx};
+use skep_resources::{RecordError, autoscaling};
+use skep_store::{Store, Tx};
 use tokio::time::{Instant, sleep};
 
 use self::{
@@ -91,7 +91,10 @@ pub async fn run(store: Store, reports: Reports, queries: MetricQuery, clock: Cl
             };
             let memory =
                 memories.entry(id.clone()).or_insert(previous.remove(id).unwrap_or_else(first));
-            changes.extend(memory.decide(seen, measured, autoscaling::get(&view, id).hold));
+            match autoscaling::get(&view, id) {
+                Ok(record) => changes.extend(memory.decide(seen, measured, record.hold)),
+                Err(error) => tracing::warn!(failing = "autoscaler", %error, "replicas are held"),
+            }
         }
         if let Some(error) =
             store.batch_of_any_size(&changes, apply).await.into_iter().find_map(Result::err)
@@ -151,14 +154,14 @@ impl Memory {
     }
 }
 
-fn apply(tx: &mut Tx, Change { seen, decision, hold }: &Change<'_>) -> Result<(), StoreError> {
+fn apply(tx: &mut Tx, Change { seen, decision, hold }: &Change<'_>) -> Result<(), RecordError> {
     let is_as_seen =
         |now: Scaled<'_>| (now.policy, now.current) == (seen.policy.clone(), seen.current);
     let stored = tx
         .get_text::<Service>(&seen.service.id)
         .filter(|stored| Scaled::of(stored).is_some_and(is_as_seen));
     let Some(mut service) = stored.map(|stored| Service::clone(stored)) else { return Ok(()) };
-    let mut record = autoscaling::get(tx, &service.id);
+    let mut record = autoscaling::get(tx, &service.id)?;
     record.hold.clone_from(hold);
     if let Some((replicas, reason)) = decision.clone() {
         service.spec.get_or_insert_default().mode =
@@ -178,4 +181,42 @@ fn apply(tx: &mut Tx, Change { seen, decision, hold }: &Change<'_>) -> Result<()
         record.decisions.drain(..record.decisions.len().saturating_sub(DECISIONS_MAX));
     }
     skep_resources::save(tx, &record)
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_objects::labels::{AUTOSCALE_CPU, AUTOSCALE_MAX};
+    use skep_proto::{
+        skep::Autoscaling,
+        swarmkit::{Annotations, ServiceSpec},
+    };
+    use skep_resources::testing::{Flaw, store_unreadable};
+    use skep_store::solo::lead_alone;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_decision_that_cannot_be_recorded_does_not_scale() {
+        for flaw in Flaw::ALL {
+            let store = Store::system();
+            let _leader = lead_alone(&store);
+            let labels = [AUTOSCALE_MAX, AUTOSCALE_CPU].map(|key| (key.into(), "5".into())).into();
+            let spec = ServiceSpec {
+                annotations: Some(Annotations { labels, ..Default::default() }),
+                mode: Some(Mode::Replicated(ReplicatedService { replicas: 1 })),
+                ..Default::default()
+            };
+            let service = Service { id: "web".into(), spec: Some(spec), ..Default::default() };
+            let service = store.update(|tx| tx.create(service)).await.unwrap();
+            let record = Autoscaling { service_id: "web".into(), ..Default::default() };
+            store.update(|tx| store_unreadable(tx, &record, flaw)).await.unwrap();
+            let change = Change {
+                seen: Scaled::of(&service).unwrap(),
+                decision: Some((3, String::new())),
+                hold: String::new(),
+            };
+            assert!(store.update(|tx| apply(tx, &change)).await.is_err());
+            assert_eq!(store.view().get_text::<Service>("web"), Some(&service));
+        }
+    }
 }

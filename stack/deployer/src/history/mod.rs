@@ -49,6 +49,8 @@ pub struct History {
     stale: Vec<Record>,
     /// Configs of deployments that were not stored completely.
     incomplete: Vec<StoredPayload>,
+    /// The numbers of the damaged deployments, which a new one must not take.
+    pub(crate) damaged: Vec<u64>,
 }
 
 /// The word for a state, as `skep stack history` prints it.
@@ -69,7 +71,9 @@ pub fn is_unfinished(deployment: &Deployment) -> bool {
 }
 
 /// The typed deployments of a stack, the oldest first. Damaged ones are skipped, so that they do not block the stack.
+/// Fails if a newer version has written a deployment or a part of its content.
 pub(crate) fn deployments(tables: &Tables, stack: &str) -> Result<Vec<Deployment>, ReadError> {
+    skep_resources::check_versions::<DeploymentPart>(tables, &[stack])?;
     let found = skep_resources::list::<Deployment>(tables, &[stack]);
     let found = found.filter(|found| !matches!(found, Err(ReadError::Damaged(_))));
     let mut deployments = found.collect::<Result<Vec<_>, _>>()?;
@@ -123,6 +127,13 @@ impl Record {
         self.content.get_or_init(|| self.packed(tables)?.unpack()).as_ref()
     }
 
+    /// Whether a stored part of its content cannot be read.
+    pub(crate) fn has_unreadable_part(&self, tables: &Tables) -> bool {
+        let Deployment { stack, content_digest, .. } = &self.deployment;
+        skep_resources::list::<DeploymentPart>(tables, &[stack, content_digest])
+            .any(|part| part.is_err())
+    }
+
     pub(crate) fn packed(&self, tables: &Tables) -> Option<Packed> {
         self.unstored.clone().or_else(|| Packed::read(tables, &self.deployment))
     }
@@ -154,7 +165,13 @@ impl Record {
         {
             writes = packed.writes(tables, &self.deployment)?;
         }
-        writes.push(Write::Resource(skep_resources::put(tables, &self.deployment)?));
+        // A deployment that was read from its copy in configs replaces a damaged original.
+        let write = if self.configs.is_empty() {
+            skep_resources::put(tables, &self.deployment)
+        } else {
+            skep_resources::repair(tables, &self.deployment)
+        };
+        writes.push(Write::Resource(write?));
         Ok(writes)
     }
 }
@@ -163,8 +180,10 @@ impl History {
     /// Reads the deployments of a stack.
     pub fn read(tables: &Tables, stack: &str) -> Result<History, Refused> {
         let typed = deployments(tables, stack)?;
+        let mut damaged = skep_resources::numbers::<Deployment>(tables, &[stack]);
+        damaged.retain(|number| typed.iter().all(|deployment| deployment.number != *number));
         let mut history =
-            History { records: Vec::new(), stale: Vec::new(), incomplete: Vec::new() };
+            History { damaged, records: Vec::new(), stale: Vec::new(), incomplete: Vec::new() };
         let records = match is_removed(tables, stack, &typed) {
             true => &mut history.stale,
             false => &mut history.records,
@@ -273,5 +292,46 @@ impl History {
     /// Removes the configs that belong to no deployment.
     pub(crate) fn incomplete_removals(&self) -> impl Iterator<Item = Write> {
         self.incomplete.iter().cloned().map(|config| Write::RemovePayload(config).optional())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_resources::testing::{Flaw, store_unreadable};
+    use skep_store::{Store, solo::lead_alone};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_newer_deployment_stops_the_stack_and_a_damaged_one_keeps_its_number() {
+        for (flaw, expected) in [(Flaw::Newer, None), (Flaw::Damaged, Some(vec![3]))] {
+            let store = Store::system();
+            let _leader = lead_alone(&store);
+            let deployment = Deployment { stack: "shop".into(), number: 3, ..Default::default() };
+            store.update(|tx| store_unreadable(tx, &deployment, flaw)).await.unwrap();
+            let history = History::read(&store.view(), "shop");
+            assert_eq!(history.ok().map(|history| history.damaged), expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_newer_part_stops_the_stack_and_a_damaged_one_is_written_again() {
+        for flaw in Flaw::ALL {
+            let store = Store::system();
+            let _leader = lead_alone(&store);
+            let deployment = Deployment { stack: "shop".into(), ..Default::default() };
+            let record = Record::new(deployment, StackContent::default());
+            let part = DeploymentPart {
+                stack: "shop".into(),
+                content_digest: record.deployment.content_digest.clone(),
+                ..Default::default()
+            };
+            store.update(|tx| store_unreadable(tx, &part, flaw)).await.unwrap();
+            let (view, is_damaged) = (store.view(), flaw == Flaw::Damaged);
+            assert!(record.has_unreadable_part(&view));
+            assert_eq!(History::read(&view, "shop").is_ok(), is_damaged);
+            let writes = record.writes(&view, &mut BTreeSet::new());
+            assert_eq!(writes.ok().map(|writes| writes.len()), is_damaged.then_some(2));
+        }
     }
 }

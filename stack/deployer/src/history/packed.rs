@@ -5,7 +5,7 @@ use bytes::Bytes;
 use lz4_flex::block::{compress_prepend_size, decompress, uncompressed_size};
 use prost::Message as _;
 use skep_proto::skep::{Deployment, DeploymentPart, StackContent};
-use skep_resources::{ReadError, deployment::part_key};
+use skep_resources::{ReadError, Typed as _, deployment::part_key};
 use skep_store::Tables;
 
 use crate::{Write, names::hex};
@@ -65,8 +65,9 @@ impl Packed {
             let (stack, content_digest) =
                 (deployment.stack.clone(), deployment.content_digest.clone());
             let part = DeploymentPart { stack, content_digest, index, data: data.clone() };
-            if let write @ skep_resources::Write::Create(_) = skep_resources::put(tables, &part)? {
-                writes.push(Write::Resource(write));
+            // The digest in the key identifies the data, so a damaged part can be written again.
+            if !matches!(skep_resources::get::<DeploymentPart>(tables, &part.key()), Ok(Some(_))) {
+                writes.push(Write::Resource(skep_resources::repair(tables, &part)?));
             }
         }
         Ok(writes)

@@ -121,7 +121,8 @@ pub fn queue(
 }
 
 fn next_number(history: &History) -> u64 {
-    history.records.first().map_or(0, |last| last.deployment.number).saturating_add(1)
+    let last = history.records.first().map(|last| last.deployment.number);
+    last.max(history.damaged.last().copied()).unwrap_or(0).saturating_add(1)
 }
 
 /// Records whether the stack works now, for a deployment that no controller has watched.

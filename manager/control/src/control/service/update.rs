@@ -5,7 +5,7 @@ use std::{mem, sync::Arc};
 use skep_allocator::with_static_ports;
 use skep_objects::{autoscale, service::is_job_spec, sticky};
 use skep_orchestrator::{
-    canary::{self, PortsChange},
+    canary::{self, BeginError},
     record_new_spec,
     revisions::with_author,
 };
@@ -55,7 +55,7 @@ fn return_to_previous(
 ) -> Result<Arc<Service>, ControlError> {
     allowed(&old.spec.clone().unwrap_or_default(), given)?;
     // A second rollback must not bring the rejected spec to all tasks.
-    if skep_resources::canary::get(tx, old).is_some() {
+    if skep_resources::canary::is_in_progress(tx, old) {
         canary::abort(tx, old, "a rollback was requested")?;
         return Ok(wanted::<Service>(tx, &old.id)?.clone());
     }
@@ -95,9 +95,12 @@ fn store(
     Ok(service)
 }
 
-impl From<PortsChange> for ControlError {
-    fn from(error: PortsChange) -> ControlError {
-        ControlError::argument(error.to_string())
+impl From<BeginError> for ControlError {
+    fn from(error: BeginError) -> ControlError {
+        match error {
+            BeginError::PortsChange => ControlError::argument(error.to_string()),
+            BeginError::Unreadable(error) => error.into(),
+        }
     }
 }
 

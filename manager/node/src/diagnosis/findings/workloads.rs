@@ -55,8 +55,9 @@ pub fn sticky_slots(facts: &Facts<'_>) -> Vec<Finding> {
 pub fn canaries(facts: &Facts<'_>) -> Vec<Finding> {
     of_services(facts, |tables, service| {
         let (name, message) = (names::service(service), step_message(service)?);
-        let canary =
-            skep_resources::canary::get(tables, service).filter(|canary| canary.is_holding)?;
+        let canary = skep_resources::canary::get(tables, service)
+            .ok()?
+            .filter(|canary| canary.is_holding)?;
         let is_automatic = canary.is_ready && !skep_proto::canary::awaits_promotion(service);
         let finding = Finding::new(
             "service-canary",
@@ -74,7 +75,14 @@ pub fn canaries(facts: &Facts<'_>) -> Vec<Finding> {
 /// Jobs whose last run has failed, or whose last due time started none.
 pub fn scheduled_jobs(facts: &Facts<'_>) -> Vec<Finding> {
     of_services(facts, |tables, service| {
-        let record = is_scheduled(service).then(|| job_schedule::get(tables, &service.id))?;
+        let record = match is_scheduled(service).then(|| job_schedule::get(tables, &service.id))? {
+            Ok(record) => record,
+            Err(error) => {
+                let what = format!("job {} starts no runs", names::service(service));
+                let why = format!("Its record {error}.");
+                return Some(Finding::new("scheduled-jobs", Severity::Problem, what, why));
+            }
+        };
         let last = record.runs.iter().rfind(|run| run.state() != JobRunState::Running)?;
         let severity = match last.state() {
             JobRunState::Failed | JobRunState::TimedOut => Severity::Problem,

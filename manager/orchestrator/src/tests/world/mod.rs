@@ -25,6 +25,7 @@ use skep_proto::{
         update_status::UpdateState,
     },
 };
+use skep_resources::RecordError;
 use skep_store::{
     By, Kind, Selector, Store, StoreError, Tx, Watcher,
     solo::{Solo, lead_alone},
@@ -91,6 +92,10 @@ impl World {
     }
 
     pub async fn write(&self, change: impl FnOnce(&mut Tx) -> Result<(), StoreError>) {
+        self.store.update(change).await.unwrap();
+    }
+
+    pub async fn write_records(&self, change: impl FnOnce(&mut Tx) -> Result<(), RecordError>) {
         self.store.update(change).await.unwrap();
     }
 
@@ -236,7 +241,7 @@ impl World {
             ..Service::clone(&old)
         };
         change(new.spec.get_or_insert_default());
-        self.write(|tx| {
+        self.write_records(|tx| {
             let canary = canary::begin(tx, &old, &mut new, tx.version(), tx.now()).unwrap();
             let new = tx.update(new)?;
             record_new_spec(tx, &old, &new, canary.as_ref())
@@ -246,7 +251,7 @@ impl World {
 
     pub async fn abort(&self, id: ServiceId) {
         let service = self.service(id);
-        self.write(|tx| canary::abort(tx, &service, "requested")).await;
+        self.write_records(|tx| canary::abort(tx, &service, "requested")).await;
     }
 
     pub async fn remove_service(&self, id: ServiceId) {

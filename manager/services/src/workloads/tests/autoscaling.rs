@@ -48,7 +48,7 @@ async fn a_query_scales_without_restarts_or_revisions_and_holds_without_data() {
         world.explained("web").contains("the query returns 450.00; the target is 100 per task")
     );
     assert!(
-        skep_resources::revision::list(&world.store.view(), "web").is_empty()
+        skep_resources::revision::list(&world.store.view(), "web").unwrap().is_empty()
             && world.service("web").previous_spec.is_none()
     );
 

@@ -16,7 +16,8 @@ async fn scheduled(image: &str, labels: &[&str]) -> World {
 
 /// The states of the runs, the oldest first.
 fn runs(world: &World) -> String {
-    let record = skep_resources::job_schedule::get(&world.store.view(), &world.service("job").id);
+    let record =
+        skep_resources::job_schedule::get(&world.store.view(), &world.service("job").id).unwrap();
     record.runs.iter().map(|run| run.state().word()).collect::<Vec<_>>().join(", ")
 }
 

@@ -11,7 +11,8 @@ fn history(world: &World) -> String {
         &world.store.view(),
         &world.service("web"),
         world.clock.now().into(),
-    );
+    )
+    .unwrap();
     let word = |revision: &skep_proto::skep::ServiceRevision| {
         format!("{}{}", revision.number, if revision.has_worked { "+" } else { "" })
     };
@@ -44,7 +45,7 @@ async fn ten_are_kept_and_always_the_last_that_worked() {
     assert_eq!(world.running_images("web"), "b b");
     world.remove("web").await;
     pass(5).await;
-    assert_eq!(skep_resources::revision::list(&world.store.view(), "web"), []);
+    assert_eq!(skep_resources::revision::list(&world.store.view(), "web").unwrap(), []);
 }
 
 #[tokio::test(start_paused = true)]

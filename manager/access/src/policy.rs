@@ -2,7 +2,10 @@
 
 use std::{fmt, ops::RangeInclusive, path::Path, str::FromStr};
 
-use skep_input::quantities::{cpus_text, memory_bytes, memory_text, nano_cpus};
+use skep_input::{
+    InvalidValue,
+    quantities::{cpus_text, memory_bytes, memory_text, nano_cpus},
+};
 use skep_resources::ReadError;
 use skep_store::{Kind, Tables};
 
@@ -97,16 +100,20 @@ impl Exception {
 }
 
 impl FromStr for Exception {
-    type Err = String;
+    type Err = InvalidValue;
 
-    fn from_str(text: &str) -> Result<Exception, String> {
+    fn from_str(text: &str) -> Result<Exception, InvalidValue> {
         if text.len() > EXCEPTION_BYTES_MAX || text.contains(char::is_control) {
-            return Err(format!("write one line of at most {EXCEPTION_BYTES_MAX} bytes"));
+            return Err(InvalidValue::new(format!(
+                "write one line of at most {EXCEPTION_BYTES_MAX} bytes"
+            )));
         }
         let (kind, value) = text.split_once('=').unwrap_or((text, ""));
         let (kind, value) = (kind.trim().to_ascii_lowercase(), value.trim());
         let shared = |kind| match value == ANY_NAME || value.contains([',', ' ']) {
-            true => Err(format!("write the name of one {kind}, as in {kind}=proxy")),
+            true => {
+                Err(InvalidValue::new(format!("write the name of one {kind}, as in {kind}=proxy")))
+            }
             false => Ok(Exception::Shared(kind, value.to_owned())),
         };
         match kind.as_str() {
@@ -120,43 +127,47 @@ impl FromStr for Exception {
             "secret" => shared(Kind::Secret),
             "config" => shared(Kind::Config),
             "volume" => shared(Kind::Volume),
-            "port" => ports(value).ok_or_else(|| "write port=8080 or port=8000-8099".to_owned()),
+            "port" => {
+                ports(value).ok_or_else(|| InvalidValue::new("write port=8080 or port=8000-8099"))
+            }
             "host" if is_host_name(value.strip_prefix("*.").unwrap_or(value)) => {
                 Ok(Exception::Host(value.to_ascii_lowercase()))
             }
-            "host" => Err("write host=shop.example.org or host=*.shop.example.org".to_owned()),
+            "host" => {
+                Err(InvalidValue::new("write host=shop.example.org or host=*.shop.example.org"))
+            }
             "capability" => Ok(Exception::Capability(capability(value))),
             "image" => crate::spec::repository(value)
                 .map(Exception::Image)
-                .ok_or_else(|| "write image=registry.example.org/team/app".to_owned()),
-            "replicas" => {
-                value.parse().map(Exception::Replicas).map_err(|_| "write replicas=500".to_owned())
-            }
-            "cpus" => nano_cpus(value).map(Exception::Cpus).map_err(|error| error.to_string()),
-            "memory" => {
-                memory_bytes(value).map(Exception::Memory).map_err(|error| error.to_string())
-            }
+                .ok_or_else(|| InvalidValue::new("write image=registry.example.org/team/app")),
+            "replicas" => value
+                .parse()
+                .map(Exception::Replicas)
+                .map_err(|_| InvalidValue::new("write replicas=500")),
+            "cpus" => nano_cpus(value)
+                .map(Exception::Cpus),
+            "memory" => memory_bytes(value)
+                .map(Exception::Memory),
             _ => Err(expected()),
         }
     }
 }
 
-fn expected() -> String {
-    format!(
+fn expected() -> InvalidValue {
+    InvalidValue::new(format!(
         "write KIND=VALUE with bind, network, secret, config, volume, port, host, capability, image, replicas, cpus or memory, or one of {}",
         FEATURES.map(|(_, name)| name).join(", ")
-    )
+    ))
 }
 
-fn bind(value: &str) -> Result<Exception, String> {
+fn bind(value: &str) -> Result<Exception, InvalidValue> {
     let (path, is_read_only) =
         value.strip_suffix(":ro").map_or((value, false), |path| (path, true));
     match path.starts_with('/') && !path.contains([':', '{', '*']) {
         true => Ok(Exception::Bind { path: path.to_owned(), is_read_only }),
-        false => {
-            Err("write one path of the host, as in bind=/srv/shop or bind=/etc/localtime:ro"
-                .to_owned())
-        }
+        false => Err(InvalidValue::new(
+            "write one path of the host, as in bind=/srv/shop or bind=/etc/localtime:ro",
+        )),
     }
 }
 
@@ -288,7 +299,10 @@ mod tests {
             "placement=yes",
             "root",
         ] {
-            assert!(text.parse::<Exception>().unwrap_err().starts_with("write"), "{text}");
+            assert!(
+                text.parse::<Exception>().unwrap_err().to_string().starts_with("write"),
+                "{text}"
+            );
         }
     }
 

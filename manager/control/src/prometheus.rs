@@ -6,7 +6,7 @@ use http_body_util::{BodyExt as _, Limited};
 use reqwest::{Client, RequestBuilder, Url, redirect::Policy};
 use serde_json::Value;
 use skep_objects::quote::bare;
-use skep_orchestrator::MetricQuery;
+use skep_orchestrator::{MetricQuery, QueryError};
 use skep_proto::swarmkit::Secret;
 use skep_store::{By, Store};
 
@@ -26,7 +26,9 @@ pub fn queries(store: Store) -> MetricQuery {
             store.view().find_one::<Secret>(By::Name(CREDENTIALS_SECRET.to_owned())).cloned();
         Box::pin(async move {
             let credentials = secret.as_ref().and_then(|secret| secret.spec.as_ref());
-            evaluate(&url, &query, credentials.map(|spec| &*spec.data)).await
+            evaluate(&url, &query, credentials.map(|spec| &*spec.data))
+                .await
+                .map_err(QueryError::Failed)
         })
     })
 }

@@ -20,11 +20,11 @@ use super::{
     leaving,
     moves::write as moves,
     reaper::{is_deletable, is_full, prune},
-    slot::{Decision, SlotState, is_current_run},
+    slot::{Decision, Replacement, SlotState, is_current_run},
     sticky,
     task::SlotId,
     unix_micros::UnixMicros,
-    update::{UpdateOutcome, report},
+    update::{UpdateOutcome, machine::NewTask, report},
 };
 
 /// Size of the tasks that one part changes or deletes of a slot with a long history, in bytes; the rest follows in the next part. One
@@ -91,27 +91,27 @@ impl Action {
 pub(super) struct ActionOutcome {
     /// When to reconcile the slot again at the latest.
     pub recheck_at: Option<UnixMicros>,
-    /// Something is under way at the slot.
+    /// A transition is in progress in the slot.
     pub in_progress: bool,
     /// Nothing holds the slot.
     pub vacant: bool,
     /// The slot is not on its service's spec.
     pub stale: bool,
-    /// A task was put in the place of one that did nothing wrong.
+    /// The new task, if it replaces one that did not fail.
     pub moved: Option<TaskId>,
-    /// The new task of an updated slot, and since when it runs.
-    pub begun: Option<(TaskId, Option<UnixMicros>)>,
-    /// The slot got a task more.
+    /// The new task of an updated slot.
+    pub begun: Option<NewTask>,
+    /// A task was created in the slot.
     pub created: bool,
-    /// With that it may have more tasks than are kept.
+    /// The new task may have taken the slot over the history limit.
     pub grown: bool,
     /// The slot has more tasks than are kept.
     pub overfull: bool,
-    /// The part was too large to be done at once.
+    /// The action was too large for one transaction, and must be repeated.
     pub more: bool,
 }
 
-/// Does one part. `started` is when this orchestrator started.
+/// Applies one action. `started` is when this orchestrator started.
 pub(super) fn apply(
     tx: &mut Tx,
     cache: &AllocationCache,
@@ -182,7 +182,7 @@ fn reconcile(
         vacant: decision.vacant,
         stale: decision.stale
             && !tx.get::<Service>(&at.service).is_some_and(|stored| has_canary(tx, stored)),
-        moved: decision.created.filter(|(_, innocent)| *innocent).map(|(id, _)| id),
+        moved: decision.moved,
         created,
         grown: created && is_full(&slot),
         ..ActionOutcome::default()
@@ -207,7 +207,7 @@ fn replace(
 ) -> Result<ActionOutcome, RecordError> {
     let Some(service) = service else { return Ok(ActionOutcome::default()) };
     let slot = SlotState::read(tx, service.source(), at, tx.now());
-    let (decision, task) = slot.replace(start_first, rng);
+    let Replacement { decision, task } = slot.replace(start_first, rng);
     let created = creates(&decision.changes);
     let outcome = ActionOutcome {
         in_progress: decision.in_progress,
@@ -215,7 +215,10 @@ fn replace(
         begun: task.and_then(|task| {
             let status = task.status.as_ref();
             let running = status.filter(|status| status.state >= TaskState::Running as i32);
-            Some((skep_objects::task::id(&task)?, running.map(UnixMicros::of_status)))
+            Some(NewTask {
+                id: skep_objects::task::id(&task)?,
+                running_since: running.map(UnixMicros::of_status),
+            })
         }),
         created,
         grown: created && is_full(&slot),
@@ -300,7 +303,7 @@ fn retire(tx: &mut Tx, cache: &AllocationCache, id: TaskId) -> Result<ActionOutc
     Ok(ActionOutcome::default())
 }
 
-/// Whether the slot gets a task more.
+/// Whether the changes create a task.
 pub(super) fn creates(changes: &[Change]) -> bool {
     changes.iter().any(|change| matches!(change, Change::Create(_)))
 }

@@ -55,7 +55,7 @@ pub use self::{
     slot::is_current_run,
     update::{
         config::is_under_way as is_being_updated,
-        supervisor::{MetricQuery, supervise_updates},
+        supervisor::{MetricQuery, QueryError, supervise_updates},
     },
 };
 

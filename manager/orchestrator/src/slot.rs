@@ -13,6 +13,7 @@ use skep_objects::{
     task_source::TaskSource,
 };
 use skep_proto::{
+    ids::TaskId,
     moves::TaskMove,
     prost_types::Timestamp,
     swarmkit::{Service, Task, TaskState, service_spec::Mode, update_status::UpdateState},
@@ -42,7 +43,7 @@ pub(super) struct SlotState<'a> {
     pub at: SlotId,
     /// Every task of the slot (of a job: of its present run), the oldest first.
     pub tasks: Vec<&'a Arc<Task>>,
-    /// Of a job: tasks of other runs that are still there.
+    /// The remaining tasks of a job's earlier runs.
     pub outdated: Vec<&'a Arc<Task>>,
     pub now: Timestamp,
 }
@@ -59,12 +60,20 @@ pub(super) struct Decision {
     pub vacant: bool,
     /// The only task is outdated, and the service is not paused.
     pub stale: bool,
-    /// The replacement, and whether its predecessor did not fail.
-    pub created: Option<(skep_proto::ids::TaskId, bool)>,
+    /// The new task, if it replaces one that the cluster has ended and that did not fail.
+    pub moved: Option<TaskId>,
+}
+
+/// How a slot is updated.
+#[derive(Default)]
+pub(super) struct Replacement {
+    pub decision: Decision,
+    /// The task with the new spec; `None` if there is nothing to update.
+    pub task: Option<Arc<Task>>,
 }
 
 impl<'a> SlotState<'a> {
-    /// The slot as the tables have it.
+    /// Reads the slot from the tables.
     pub(super) fn read(
         tables: &'a Tables,
         source: TaskSource<'a>,
@@ -167,19 +176,14 @@ impl<'a> SlotState<'a> {
         decision
     }
 
-    /// Updates the slot to the service's spec, with an existing up-to-date task or a new one. Returns that task;
-    /// `None` if there is nothing to update.
-    pub(super) fn replace(
-        &self,
-        start_first: bool,
-        rng: &mut dyn RngCore,
-    ) -> (Decision, Option<Arc<Task>>) {
+    /// Updates the slot to the service's spec, with an existing up-to-date task or a new one.
+    pub(super) fn replace(&self, start_first: bool, rng: &mut dyn RngCore) -> Replacement {
         let mut decision = Decision { in_progress: true, ..Decision::default() };
         let holders = self.holders();
         let newest_clean = || holders.iter().rev().find(|t| is_wanted(t) && !self.is_dirty(t));
         let is_updatable = !holders.is_empty() || awaits_rollback(self.service, &self.tasks);
         if !is_updatable || self.eligibility() != Eligibility::Eligible {
-            return (Decision::default(), None);
+            return Replacement::default();
         }
         if let Some(clean) = newest_clean() {
             if !start_first || state(clean) == TaskState::Running as i32 {
@@ -187,24 +191,24 @@ impl<'a> SlotState<'a> {
                     decision.desire(task, TaskState::Shutdown);
                 }
             }
-            return (decision, Some(Arc::clone(clean)));
+            return Replacement { decision, task: Some(Arc::clone(clean)) };
         }
         // Without a holder no task serves, so the new one waits for any that is still stopping.
         if start_first && !holders.is_empty() {
             let alive: Vec<_> = self.wanted().into_iter().filter(|task| !has_ended(task)).collect();
             self.drop_replaced(&alive, &mut decision);
             let task = self.create(TaskState::Running, rng, &mut decision);
-            return (decision, Some(task));
+            return Replacement { decision, task: Some(task) };
         }
         let wanted = self.wanted();
         for task in &wanted {
             decision.desire(task, TaskState::Shutdown);
         }
-        // Nothing to wait for where the old one does not run.
+        // The new task waits only for an old one that is on a reachable node.
         let running = |task: &&Arc<Task>| {
             state(task) >= TaskState::Assigned as i32 && !has_ended(task) && !self.is_lost(task)
         };
-        // That of a sticky slot may run again when its node is back.
+        // The old task of a sticky slot may run again when its node is back.
         let may_write = || {
             self.tasks.iter().any(|task| is_on_worker(task))
                 && is_sticky_slot(self.tables, self.source)
@@ -217,7 +221,7 @@ impl<'a> SlotState<'a> {
             decision.again(self.now.into());
         }
         let task = self.create(desired, rng, &mut decision);
-        (decision, Some(task))
+        Replacement { decision, task: Some(task) }
     }
 
     /// Once an up-to-date task runs that stays on its node, drops the others, which it has replaced. Until then one outdated
@@ -259,7 +263,7 @@ impl<'a> SlotState<'a> {
             decision.desire(task, TaskState::Shutdown);
         }
         let now = UnixMicros::from(self.now);
-        // It has not had its turn: the one after it must not have its own any sooner.
+        // It failed during its restart delay. Its replacement must not start any sooner.
         if newest.desired_state == TaskState::Ready as i32
             && let Start::At(due) = start(newest, &self.others(newest), self.tables, now, started)
         {
@@ -296,7 +300,7 @@ impl<'a> SlotState<'a> {
             }
         }
         task.meta = None;
-        decision.created = id(&task).map(|id| (id, !ended_by_itself(newest)));
+        decision.moved = id(&task).filter(|_| !ended_by_itself(newest));
         decision.changes.push(Change::Create(Box::new(task)));
         true
     }
@@ -468,7 +472,7 @@ fn is_completed(task: &Task) -> bool {
     is_of_job(task) && state(task) == TaskState::Complete as i32
 }
 
-/// As the transaction will set it.
+/// Sets the creation time that the transaction will give the task.
 fn with_created(task: &mut Task, now: Timestamp) {
     task.meta.get_or_insert_default().created_at = Some(now);
 }

@@ -28,7 +28,7 @@ mod write;
 
 pub use controller::{Controller, Now};
 pub use fingerprint::FINGERPRINT_LABEL;
-pub use maintain::{cancel, clear, migrate, remove_stale, remove_unused_parts};
+pub use maintain::{Cancellation, cancel, clear, migrate, remove_stale, remove_unused_parts};
 pub use plan::{Author, Plan, plan, plan_for};
 pub use rollout::describe;
 pub use swarm::{Swarm, stack_of};

@@ -18,12 +18,16 @@ use crate::{
     rollout::finished,
 };
 
-/// Cancels the unfinished deployments of a stack. Returns their numbers, and the writes.
-pub fn cancel(
-    tables: &Tables,
-    stack: &str,
-    now: Timestamp,
-) -> Result<(Vec<u64>, Vec<Write>), Refused> {
+/// The cancellation of a stack's unfinished deployments.
+pub struct Cancellation {
+    /// The numbers of the deployments, in ascending order.
+    pub numbers: Vec<u64>,
+    /// The writes that cancel them.
+    pub writes: Vec<Write>,
+}
+
+/// Cancels the unfinished deployments of a stack.
+pub fn cancel(tables: &Tables, stack: &str, now: Timestamp) -> Result<Cancellation, Refused> {
     let (mut numbers, mut writes) = (Vec::new(), Vec::new());
     // The queued ones first, or the next would start.
     for mut deployment in deployments(tables, stack)?.into_iter().filter(is_unfinished).rev() {
@@ -35,7 +39,7 @@ pub fn cancel(
                 .and_then(|packed| configs::relabel(tables, &deployment, &packed)),
         );
     }
-    Ok((numbers, writes))
+    Ok(Cancellation { numbers, writes })
 }
 
 /// Removes the finished deployments of a stack, and the secrets and configs that only they use.

@@ -33,8 +33,19 @@ use crate::{
     scope::{name_of, stack_in, stack_of},
 };
 
-/// What no exception allows. What one would allow is collected, so that one refusal names all of them.
-type Checked = Result<(), String>;
+/// Why a spec is refused, whatever the exceptions of its stack.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Forbidden(String);
+
+/// The result of a rule. Missing exceptions are collected instead, so that one refusal names all.
+type Checked = Result<(), Forbidden>;
+
+/// Something in a spec that needs an exception which the stack lacks.
+struct Missing {
+    why: String,
+    exception: Exception,
+}
 
 /// The most exceptions that a refusal names.
 const MISSING_MAX: usize = 32;
@@ -47,8 +58,7 @@ pub struct Checker<'c> {
     /// A policy can also set limits, so every spec is refused if it cannot be read.
     policy_error: Option<ReadError>,
     shows_names: bool,
-    /// What is not allowed, and the exception for it.
-    missing: RefCell<Vec<(String, Exception)>>,
+    missing: RefCell<Vec<Missing>>,
 }
 
 impl<'c> Checker<'c> {
@@ -168,14 +178,14 @@ impl<'c> Checker<'c> {
     /// The object stays in the stack, and a new one has a name of the stack.
     fn ownership(&self, old: Option<&Annotations>, new: Option<&Annotations>) -> Checked {
         if stack_in(new) != Some(self.stack) {
-            return Err(format!("it must have the label {STACK}={}", bare(self.stack)));
+            return Err(Forbidden(format!("it must have the label {STACK}={}", bare(self.stack))));
         }
         never(new.is_some_and(|new| !new.indices.is_empty()), "a custom index")?;
         let name = new.map_or("", |new| &new.name);
         if old.is_some_and(|old| old.name == name) || self.owns_name(name) {
             return Ok(());
         }
-        Err(self.foreign_name("its name"))
+        Err(Forbidden(self.foreign_name("its name")))
     }
 
     /// The annotations of a network, secret or config.
@@ -215,16 +225,16 @@ impl<'c> Checker<'c> {
         if is_used { self.needs(Exception::Feature(feature), what) } else { Ok(()) }
     }
 
-    /// Notes a missing exception, and lets the check go on.
+    /// Notes a missing exception, and lets the check continue.
     fn lacks(&self, why: String, exception: Exception) -> Checked {
         let mut missing = self.missing.borrow_mut();
-        if missing.len() < MISSING_MAX && missing.iter().all(|(_, known)| *known != exception) {
-            missing.push((why, exception));
+        if missing.len() < MISSING_MAX && missing.iter().all(|known| known.exception != exception) {
+            missing.push(Missing { why, exception });
         }
         Ok(())
     }
 
-    /// Ends every check.
+    /// Turns the result of a check and the missing exceptions into a refusal.
     fn verdict(
         &self,
         kind: Kind,
@@ -237,19 +247,19 @@ impl<'c> Checker<'c> {
         }
         let why = match (checked, missing.first()) {
             (Ok(()), None) => return Ok(()),
-            (Ok(()), Some((why, _))) => format!("{why}{}", self.advice(&missing)),
-            (Err(why), _) => why,
+            (Ok(()), Some(Missing { why, .. })) => format!("{why}{}", self.advice(&missing)),
+            (Err(Forbidden(why)), _) => why,
         };
         let name = annotations.map_or("", |annotations| &annotations.name);
         Err(Refusal::Denied(format!("{kind} {}: {why}", bare(name))))
     }
 
     /// The command that adds the exceptions, as far as they can be pasted into a shell.
-    fn advice(&self, missing: &[(String, Exception)]) -> String {
+    fn advice(&self, missing: &[Missing]) -> String {
         let is_plain = |word: &str| {
             word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./:=@".contains(&byte))
         };
-        let words = missing.iter().map(|(_, exception)| exception.to_string());
+        let words = missing.iter().map(|missing| missing.exception.to_string());
         let words: Vec<String> =
             words.filter(|word| is_plain(word) && word.parse::<Exception>().is_ok()).collect();
         match is_plain(self.stack) && !words.is_empty() {
@@ -265,7 +275,11 @@ impl<'c> Checker<'c> {
 
 /// Refuses what no exception allows.
 fn never(is_used: bool, what: &str) -> Checked {
-    if is_used { Err(format!("{what} is allowed only to administrators")) } else { Ok(()) }
+    if is_used {
+        Err(Forbidden(format!("{what} is allowed only to administrators")))
+    } else {
+        Ok(())
+    }
 }
 
 pub(crate) fn container_of(spec: &ServiceSpec) -> Option<&ContainerSpec> {

@@ -6,7 +6,7 @@ use skep_objects::quote::bare;
 use skep_proto::swarmkit::{Network, NetworkAttachmentConfig, NetworkSpec, Service, ServiceSpec};
 use skep_store::By;
 
-use super::{Checked, Checker, container_of, never};
+use super::{Checked, Checker, Forbidden, container_of, never};
 use crate::{
     policy::{Exception, Feature},
     scope::stack_of,
@@ -87,10 +87,10 @@ impl Checker<'_> {
             .collect();
         for name in names {
             if name.contains(['.', '{']) {
-                return Err(format!(
+                return Err(Forbidden(format!(
                     "on a shared network, the alias or host name {} must have no dot and no template",
                     bare(&name)
-                ));
+                )));
             }
             let is_reserved = name.split_once('_').is_some_and(|(stack, _)| self.is_stack(stack));
             let is_own = name.starts_with(&format!("{}_", self.stack.to_ascii_lowercase()));

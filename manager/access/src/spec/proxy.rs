@@ -2,7 +2,7 @@
 
 use skep_objects::quote::bare;
 
-use super::{Checked, Checker};
+use super::{Checked, Checker, Forbidden};
 use crate::policy::{Exception, Feature};
 
 const ROUTER_OPTIONS: [&str; 6] =
@@ -79,18 +79,18 @@ impl Checker<'_> {
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
         {
             true => Ok(()),
-            false => {
-                Err(self.foreign_name(&format!("in labels of Traefik, the name {}", bare(name))))
-            }
+            false => Err(Forbidden(
+                self.foreign_name(&format!("in labels of Traefik, the name {}", bare(name))),
+            )),
         }
     }
 
     fn rule(&self, label: &str, rule: &str) -> Checked {
         let Some(hosts) = hosts(rule, DEPTH_MAX) else {
-            return Err(format!(
+            return Err(Forbidden(format!(
                 "the label {} must limit each of its alternatives by Host(`NAME`)",
                 bare(label)
-            ));
+            )));
         };
         hosts.into_iter().try_for_each(|host| {
             self.needs(

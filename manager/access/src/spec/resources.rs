@@ -6,7 +6,7 @@ use skep_proto::{
     swarmkit::{NodeRole, ServiceSpec, TaskSpec, service_spec::Mode},
 };
 
-use super::{Checked, Checker};
+use super::{Checked, Checker, Forbidden};
 use crate::policy::{Exception, Feature};
 
 /// What a task may reserve, unless the policy has a limit.
@@ -80,14 +80,14 @@ impl Checker<'_> {
         }
         let within = |limit: i64, max: Option<i64>, exception: fn(i64) -> Exception| match max {
             Some(max) if !(1..=max).contains(&limit) => {
-                Err(format!("its tasks must have a limit within {}", exception(max)))
+                Err(Forbidden(format!("its tasks must have a limit within {}", exception(max))))
             }
             _ => Ok(()),
         };
         within(limits.nano_cpus, self.policy.nano_cpus_max(), Exception::Cpus)?;
         within(limits.memory_bytes, self.policy.memory_bytes_max(), Exception::Memory)?;
         match resources.swap_bytes {
-            Some(..0) => Err("unlimited swap is not allowed; set a size".to_owned()),
+            Some(..0) => Err(Forbidden("unlimited swap is not allowed; set a size".to_owned())),
             swap => self.memory_amount(swap.unwrap_or_default(), "swap"),
         }
     }

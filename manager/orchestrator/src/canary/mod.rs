@@ -34,7 +34,7 @@ use crate::{
     task::{SlotId, tasks_at},
 };
 
-/// A canary update that is under way.
+/// A canary update in progress.
 #[derive(Clone, Debug)]
 pub struct CanaryUpdate {
     /// The stored progress.

@@ -19,7 +19,7 @@ const MONITOR_DEFAULT: Duration = Duration::from_secs(5);
 /// The parallelism without a config (SwarmKit's default).
 const PARALLELISM_DEFAULT: u64 = 1;
 
-/// How an update goes.
+/// The configuration of an update.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct UpdatePlan {
     /// Whether this is a rollback.
@@ -32,9 +32,9 @@ pub(crate) struct UpdatePlan {
     pub monitor: Duration,
     /// The failure action.
     pub action: FailureAction,
-    /// How many are too many, as a part of all slots that are updated.
+    /// The share of the updated slots that may fail.
     pub max_failure_ratio: f32,
-    /// Whether the new task comes up before the old one goes.
+    /// Whether the new task starts before the old one stops.
     pub start_first: bool,
 }
 
@@ -73,7 +73,7 @@ impl UpdatePlan {
     }
 }
 
-/// How the last update of the service stands.
+/// The state of the service's last update.
 pub(in super::super) fn state(service: &Service) -> UpdateState {
     service.update_status.as_ref().map_or(UpdateState::Unknown, UpdateStatus::state)
 }

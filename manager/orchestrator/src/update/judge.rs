@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use super::{
     UpdatePlan,
     report::{NO_PROGRESS, failure_of},
+    supervisor::QueryResult,
 };
 use crate::{
     canary::CanaryUpdate,
@@ -48,7 +49,7 @@ const QUERIED_TASKS_MAX: usize = 100;
 pub(crate) enum Verdict {
     /// The canaries of the step are not all healthy.
     Starting(String),
-    /// They are.
+    /// The canaries of the step are all healthy.
     Holding {
         detail: String,
         /// Whether the query passes, if there is one.
@@ -64,9 +65,9 @@ pub(crate) enum Verdict {
 #[derive(Clone, Debug, PartialEq)]
 enum Sample {
     Passed,
-    /// With the value, and how many results in a row were out of range.
+    /// The value is out of range. The count says how many results in a row were.
     Failed(f64, u32),
-    /// With the reason.
+    /// There is no result, for this reason.
     NoData(String),
 }
 
@@ -77,6 +78,13 @@ struct Healthy {
     since: Instant,
     sample: Option<Sample>,
     next_query_at: Instant,
+}
+
+/// A query that is to be evaluated now.
+pub(crate) struct DueQuery {
+    pub query: String,
+    /// The start of the healthy time that the result belongs to.
+    pub healthy_since: Instant,
 }
 
 /// What is remembered about one update.
@@ -220,22 +228,20 @@ impl Judge {
         )))
     }
 
-    /// The query to evaluate now, and the start of the healthy time that its result belongs to.
-    pub(crate) fn due_query(&mut self, gate: &Gate, now: Instant) -> Option<(String, Instant)> {
+    /// The query to evaluate now, if one is due.
+    pub(crate) fn due_query(&mut self, gate: &Gate, now: Instant) -> Option<DueQuery> {
         let healthy = self.healthy.as_mut().filter(|healthy| healthy.next_query_at <= now)?;
         healthy.next_query_at = now + QUERY_INTERVAL;
         let ids: Vec<&str> =
             healthy.tasks.iter().take(QUERIED_TASKS_MAX).map(|id| id.as_str()).collect();
-        Some((gate.query.replace(TASKS_PLACEHOLDER, &ids.join("|")), healthy.since))
+        Some(DueQuery {
+            query: gate.query.replace(TASKS_PLACEHOLDER, &ids.join("|")),
+            healthy_since: healthy.since,
+        })
     }
 
     /// Takes the result of a [`due_query`](Self::due_query). An empty result or NaN neither passes nor fails.
-    pub(crate) fn take_result(
-        &mut self,
-        gate: &Gate,
-        since: Instant,
-        result: Result<Vec<f64>, String>,
-    ) {
+    pub(crate) fn take_result(&mut self, gate: &Gate, since: Instant, result: QueryResult) {
         let Some(healthy) = self.healthy.as_mut().filter(|healthy| healthy.since == since) else {
             return;
         };
@@ -251,7 +257,8 @@ impl Judge {
             }
             None => Sample::Passed,
         };
-        healthy.sample = Some(result.map_or_else(Sample::NoData, sample));
+        healthy.sample =
+            Some(result.map_or_else(|error| Sample::NoData(error.to_string()), sample));
     }
 }
 

@@ -24,14 +24,22 @@ pub(crate) enum UpdateAction {
     Report(UpdateOutcome),
 }
 
-/// Where a slot in change stands.
+/// The task that an update has given a slot.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct NewTask {
+    pub id: TaskId,
+    /// `None` if it does not run yet.
+    pub running_since: Option<UnixMicros>,
+}
+
+/// The state of a slot that is being updated.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Phase {
-    /// It was handed out.
+    /// The slot's update was requested.
     Begun,
     /// This task has to start.
     Starting(TaskId),
-    /// Its turn will be over.
+    /// The update's delay is running.
     Resting,
 }
 
@@ -48,7 +56,7 @@ struct Watched {
 pub(crate) struct Update {
     /// The spec that it leads to.
     pub version: Option<Version>,
-    /// How it goes.
+    /// The update's configuration.
     pub plan: UpdatePlan,
     /// The start of the update has to be reported.
     announce: bool,
@@ -164,15 +172,10 @@ impl Update {
     }
 
     /// The slot was started: with this task, or nothing had to be done.
-    pub(crate) fn began(
-        &mut self,
-        slot: Slot,
-        task: Option<(TaskId, Option<UnixMicros>)>,
-        now: UnixMicros,
-    ) {
+    pub(crate) fn began(&mut self, slot: Slot, task: Option<NewTask>, now: UnixMicros) {
         match task {
             None => self.leave(slot, now),
-            Some((id, running)) => {
+            Some(NewTask { id, running_since: running }) => {
                 self.watch(id, slot, running);
                 match running {
                     None => drop(self.in_change.insert(slot, Phase::Starting(id))),

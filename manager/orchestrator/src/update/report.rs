@@ -1,4 +1,5 @@
-//! How an update fares, in the words of its service's status. The texts are SwarmKit's, which tools show.
+//! Writes the state of an update into its service's status.
+//! The texts are SwarmKit's, which tools show.
 
 use skep_objects::sticky;
 use skep_proto::{

@@ -32,7 +32,7 @@ pub(in super::super) struct UpdateSetup<'a> {
     /// Outdated slots. Those without a running task come first, because updating them costs nothing.
     dirty: Vec<(Cost, Slot)>,
     /// When the update began, if this one resumes it.
-    going_on_since: Option<UnixMicros>,
+    resumed_from: Option<UnixMicros>,
 }
 
 /// The cost of updating a slot; lower ones first.
@@ -47,13 +47,13 @@ enum Cost {
 }
 
 impl<'a> UpdateSetup<'a> {
-    /// For the current state of a service.
+    /// Starts from the current state of a service.
     pub(in super::super) fn new(
         tables: &'a Tables,
         service: &'a Service,
         now: UnixMicros,
     ) -> UpdateSetup<'a> {
-        let going_on =
+        let is_in_progress =
             matches!(state(service), UpdateState::Updating | UpdateState::RollbackStarted);
         let started = service.update_status.as_ref().and_then(|status| status.started_at);
         let update = Update::new(
@@ -61,8 +61,8 @@ impl<'a> UpdateSetup<'a> {
             UpdatePlan::of(service),
             service.update_status.is_none(),
         );
-        let going_on_since = going_on.then(|| started.unwrap_or_default().into());
-        UpdateSetup { tables, service, now, update, dirty: Vec::new(), going_on_since }
+        let resumed_from = is_in_progress.then(|| started.unwrap_or_default().into());
+        UpdateSetup { tables, service, now, update, dirty: Vec::new(), resumed_from }
     }
 
     /// Adds a slot with all its tasks, oldest first.
@@ -93,7 +93,7 @@ impl<'a> UpdateSetup<'a> {
 
     /// The update; `None` if there is nothing to do, or it is paused.
     pub(in super::super) fn update(mut self) -> Option<Update> {
-        if is_paused(self.service) || (self.dirty.is_empty() && self.going_on_since.is_none()) {
+        if is_paused(self.service) || (self.dirty.is_empty() && self.resumed_from.is_none()) {
             return None;
         }
         self.dirty.sort_unstable();
@@ -103,7 +103,7 @@ impl<'a> UpdateSetup<'a> {
 
     /// Adds an up-to-date slot. If this update brought it there, its task may still be monitored.
     fn moved(&mut self, slot: Slot, clean: &Task, tasks: &[&Arc<Task>]) {
-        let Some(started) = self.going_on_since else { return };
+        let Some(started) = self.resumed_from else { return };
         let by_this_update = |task: &Task| {
             task.spec_version == self.service.spec_version && UnixMicros::created(task) >= started
         };

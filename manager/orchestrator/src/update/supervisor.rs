@@ -21,19 +21,44 @@ use tokio::{
 
 use super::{
     UpdatePlan, config,
-    judge::{Judge, Verdict},
+    judge::{DueQuery, Judge, Verdict},
     report,
 };
 use crate::canary::{self, CanaryUpdate};
 
-/// Time between two looks at an update.
+/// The interval at which updates are judged.
 const PASS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A pass is followed by a pause of at least this many times its duration.
 const REST_FACTOR: u32 = 9;
 
+/// Why a Prometheus query has no result.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum QueryError {
+    /// The cluster has no URL of a Prometheus.
+    #[error("set 'skep swarm update --prometheus-url'")]
+    NoPrometheus,
+    /// The request has failed, or its response is invalid.
+    #[error("{0}")]
+    Failed(String),
+}
+
 /// The values of all series, or why there are none.
-type QueryResult = Result<Vec<f64>, String>;
+pub(super) type QueryResult = Result<Vec<f64>, QueryError>;
+
+/// A finished query of a canary step.
+struct Evaluated {
+    service: ServiceId,
+    gate: Gate,
+    healthy_since: Instant,
+    result: QueryResult,
+}
+
+/// A verdict, and the service as it was judged.
+struct Judged {
+    service: Arc<Service>,
+    verdict: Verdict,
+}
 
 /// Evaluates a query, the second argument, at the Prometheus with this URL. The future must have a timeout.
 pub type MetricQuery =
@@ -51,7 +76,7 @@ pub(crate) struct Supervisor {
     watcher: Watcher,
     query: MetricQuery,
     updates: BTreeMap<ServiceId, Judge>,
-    queries: JoinSet<(ServiceId, Gate, Instant, QueryResult)>,
+    queries: JoinSet<Evaluated>,
 }
 
 impl Supervisor {
@@ -96,9 +121,11 @@ impl Supervisor {
         while let Ok(Some(commit)) = self.watcher.try_next() {
             self.observe(&commit);
         }
-        while let Some(Ok((service, gate, since, result))) = self.queries.try_join_next() {
+        while let Some(Ok(Evaluated { service, gate, healthy_since, result })) =
+            self.queries.try_join_next()
+        {
             if let Some(judge) = self.updates.get_mut(&service) {
-                judge.take_result(&gate, since, result);
+                judge.take_result(&gate, healthy_since, result);
             }
         }
         let started = Instant::now();
@@ -107,7 +134,9 @@ impl Supervisor {
         // The next pass repeats what was refused.
         for result in self
             .store
-            .batch_of_any_size(&verdicts, |tx, (service, verdict)| apply(tx, service, verdict))
+            .batch_of_any_size(&verdicts, |tx, Judged { service, verdict }| {
+                apply(tx, service, verdict)
+            })
             .await
         {
             if let Err(
@@ -121,7 +150,7 @@ impl Supervisor {
         busy
     }
 
-    fn judge_all(&mut self, tables: &Tables, now: Instant) -> Vec<(Arc<Service>, Verdict)> {
+    fn judge_all(&mut self, tables: &Tables, now: Instant) -> Vec<Judged> {
         let url =
             cluster::get(tables).and_then(|cluster| cluster::label(cluster, PROMETHEUS_URL_LABEL));
         let mut verdicts = Vec::new();
@@ -131,7 +160,9 @@ impl Supervisor {
                 continue;
             };
             verdicts.extend(
-                judge.judge(tables, service, now).map(|verdict| (service.clone(), verdict)),
+                judge
+                    .judge(tables, service, now)
+                    .map(|verdict| Judged { service: service.clone(), verdict }),
             );
             let Some(gate) = CanaryUpdate::of(tables, service)
                 .ok()
@@ -140,17 +171,17 @@ impl Supervisor {
             else {
                 continue;
             };
-            let Some((query, since)) = judge.due_query(&gate, now) else { continue };
+            let Some(DueQuery { query, healthy_since }) = judge.due_query(&gate, now) else {
+                continue;
+            };
             match url.filter(|url| !url.is_empty()) {
                 Some(url) => {
                     let result = (self.query)(url.to_owned(), query);
-                    self.queries.spawn(async move { (id, gate, since, result.await) });
+                    self.queries.spawn(async move {
+                        Evaluated { service: id, gate, healthy_since, result: result.await }
+                    });
                 }
-                None => judge.take_result(
-                    &gate,
-                    since,
-                    Err("set 'skep swarm update --prometheus-url'".to_owned()),
-                ),
+                None => judge.take_result(&gate, healthy_since, Err(QueryError::NoPrometheus)),
             }
         }
         verdicts

@@ -58,7 +58,11 @@ fn step(update: &mut Update, second: u64) -> String {
 }
 
 fn began(update: &mut Update, slot: u64, name: &str, second: u64) {
-    update.began(Slot::Number(slot), Some((task(name), None)), at(second));
+    update.began(
+        Slot::Number(slot),
+        Some(super::machine::NewTask { id: task(name), running_since: None }),
+        at(second),
+    );
 }
 
 #[test]

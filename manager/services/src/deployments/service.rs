@@ -106,7 +106,7 @@ impl Deployer {
     /// Cancels the unfinished deployments of a stack, and returns their numbers.
     pub(super) async fn cancel(&self, stack: &str) -> Result<Vec<u64>, Status> {
         let _lock = self.writing.lock().await;
-        let (numbers, writes) =
+        let skep_deployer::Cancellation { numbers, writes } =
             skep_deployer::cancel(&self.store.view(), stack, self.now()).map_err(refused)?;
         self.write(&writes).await.map(|()| numbers)
     }

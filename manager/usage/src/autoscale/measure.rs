@@ -9,7 +9,7 @@ use skep_objects::{
     containers::{is_running, tasks_of},
     task::is_alive,
 };
-use skep_orchestrator::MetricQuery;
+use skep_orchestrator::{MetricQuery, QueryError};
 use skep_proto::swarmkit::{Node, Service, Task};
 use skep_store::Tables;
 
@@ -19,8 +19,30 @@ use crate::Samples;
 /// The CPU of a younger task does not count. Programs are busy while they start, and each new task would cause more.
 const WARM_UP: Duration = Duration::from_secs(30);
 
-/// The replicas that a measurement asks for, and its numbers as a sentence. The error says why there is no data.
-pub type Measured = Result<(u64, String), String>;
+/// The replicas that a measurement asks for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Recommendation {
+    pub replicas: u64,
+    /// The measured numbers, as a sentence.
+    pub reason: String,
+}
+
+/// Why the load of a service is unknown.
+#[derive(Debug, thiserror::Error)]
+pub enum NoData {
+    #[error("no task has been running for {} s", WARM_UP.as_secs())]
+    WarmingUp,
+    #[error("the nodes of its tasks report no usage: {0}")]
+    NoUsage(String),
+    #[error("the query needs a Prometheus; set it with 'skep swarm update --prometheus-url'")]
+    NoPrometheus,
+    #[error("the query returns no data, or no number of at least 0")]
+    NoNumber,
+    #[error(transparent)]
+    Query(#[from] QueryError),
+}
+
+pub type Measured = Result<Recommendation, NoData>;
 
 /// What the measurements of one round share.
 pub struct Meter<'m> {
@@ -45,8 +67,10 @@ impl Meter<'_> {
         }
         let highest = results.iter().flatten().max().cloned();
         match (highest, results.into_iter().find_map(Result::err)) {
-            (Some(highest), missing) if highest.0 > current || missing.is_none() => Ok(highest),
-            (_, missing) => Err(missing.unwrap_or_default()),
+            (Some(highest), missing) if highest.replicas > current || missing.is_none() => {
+                Ok(highest)
+            }
+            (_, missing) => Err(missing.unwrap_or(NoData::WarmingUp)),
         }
     }
 
@@ -62,8 +86,8 @@ impl Meter<'_> {
                 self.samples.obstacle(self.tables.get_text::<Node>(&task.node_id)?)
             });
             return Err(match obstacle {
-                Some(obstacle) => format!("the nodes of its tasks report no usage: {obstacle}"),
-                None => format!("no task has been running for {} s", WARM_UP.as_secs()),
+                Some(obstacle) => NoData::NoUsage(obstacle.to_string()),
+                None => NoData::WarmingUp,
             });
         }
         let (mean, measured) =
@@ -74,7 +98,8 @@ impl Meter<'_> {
             counted(used.len(), "task"),
             target as f64 / 1e9
         );
-        Ok((needed(current, current - measured, mean * measured as f64 / target as f64), reason))
+        let replicas = needed(current, current - measured, mean * measured as f64 / target as f64);
+        Ok(Recommendation { replicas, reason })
     }
 
     fn is_warm(&self, task: &Task) -> bool {
@@ -87,17 +112,15 @@ impl Meter<'_> {
     async fn query(&self, query: &str, target: f64, current: u64) -> Measured {
         let url = cluster::get(self.tables)
             .and_then(|cluster| cluster::label(cluster, PROMETHEUS_URL_LABEL));
-        let url = url.ok_or(
-            "the query needs a Prometheus; set it with 'skep swarm update --prometheus-url'",
-        )?;
+        let url = url.ok_or(NoData::NoPrometheus)?;
         let values = (self.queries)(url.to_owned(), query.to_owned()).await?;
         let sum: f64 = values.iter().sum();
         if values.is_empty() || !sum.is_finite() || sum < 0.0 {
-            return Err("the query returns no data, or no number of at least 0".to_owned());
+            return Err(NoData::NoNumber);
         }
-        Ok((
-            needed(current, 0, sum / target),
-            format!("the query returns {sum:.2}; the target is {target} per task"),
-        ))
+        Ok(Recommendation {
+            replicas: needed(current, 0, sum / target),
+            reason: format!("the query returns {sum:.2}; the target is {target} per task"),
+        })
     }
 }

@@ -25,7 +25,7 @@ use skep_store::{Store, Tx};
 use tokio::time::{Instant, sleep};
 
 use self::{
-    measure::{Measured, Meter},
+    measure::{Measured, Meter, Recommendation},
     rule::Stabilizer,
 };
 use crate::Reports;
@@ -33,9 +33,9 @@ use crate::Reports;
 const INTERVAL: Duration = Duration::from_secs(15);
 /// Rounds without data until that is recorded. A service that has just started has none for a while.
 const ROUNDS_UNTIL_HOLD: u32 = 5;
-/// Queries at the same time.
+/// The most queries that run concurrently.
 const QUERIES_MAX: usize = 16;
-/// Decisions that are kept of a service.
+/// The most decisions that are kept for a service.
 const DECISIONS_MAX: usize = 10;
 
 /// What this leader remembers of a service.
@@ -54,8 +54,7 @@ struct Scaled<'s> {
 /// What is to be stored for a service.
 struct Change<'s> {
     seen: Scaled<'s>,
-    /// The new replicas, and why.
-    decision: Option<(u64, String)>,
+    decision: Option<Recommendation>,
     hold: String,
 }
 
@@ -126,12 +125,12 @@ impl Memory {
         self.rounds_without_data =
             if measured.is_ok() { 0 } else { self.rounds_without_data.saturating_add(1) };
         let (needed, reason, hold) = match measured {
-            Ok((needed, reason)) => (needed, reason, String::new()),
+            Ok(Recommendation { replicas, reason }) => (replicas, reason, String::new()),
             // It is stored once, so that error texts that differ each time cause no writes.
             Err(why) if self.rounds_without_data == ROUNDS_UNTIL_HOLD => {
-                (*current, why.clone(), why)
+                (*current, why.to_string(), why.to_string())
             }
-            Err(why) => (*current, why, stored_hold.clone()),
+            Err(why) => (*current, why.to_string(), stored_hold.clone()),
         };
         let next = policy.limit(self.stabilizer.next(
             Instant::now(),
@@ -149,7 +148,7 @@ impl Memory {
             ),
             _ => reason,
         };
-        let decision = (next != *current).then_some((next, reason));
+        let decision = (next != *current).then_some(Recommendation { replicas: next, reason });
         (decision.is_some() || hold != stored_hold).then_some(Change { seen, decision, hold })
     }
 }
@@ -163,7 +162,7 @@ fn apply(tx: &mut Tx, Change { seen, decision, hold }: &Change<'_>) -> Result<()
     let Some(mut service) = stored.map(|stored| Service::clone(stored)) else { return Ok(()) };
     let mut record = autoscaling::get(tx, &service.id)?;
     record.hold.clone_from(hold);
-    if let Some((replicas, reason)) = decision.clone() {
+    if let Some(Recommendation { replicas, reason }) = decision.clone() {
         service.spec.get_or_insert_default().mode =
             Some(Mode::Replicated(ReplicatedService { replicas }));
         // An automatic rollback keeps the count too.
@@ -212,7 +211,7 @@ mod tests {
             store.update(|tx| store_unreadable(tx, &record, flaw)).await.unwrap();
             let change = Change {
                 seen: Scaled::of(&service).unwrap(),
-                decision: Some((3, String::new())),
+                decision: Some(Recommendation { replicas: 3, reason: String::new() }),
                 hold: String::new(),
             };
             assert!(store.update(|tx| apply(tx, &change)).await.is_err());

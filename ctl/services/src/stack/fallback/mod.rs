@@ -56,7 +56,8 @@ pub async fn submit(
 /// Cancels the unfinished deployments of a stack.
 pub async fn cancel(connection: &Connection, stack: &str) -> Result<Vec<u64>, Failure> {
     let tables = read::history(connection, stack).await?;
-    let (numbers, writes) = skep_deployer::cancel(&tables, stack, SystemTime::now().into())?;
+    let skep_deployer::Cancellation { numbers, writes } =
+        skep_deployer::cancel(&tables, stack, SystemTime::now().into())?;
     write_all(connection, &writes).await.map(|()| numbers)
 }
 

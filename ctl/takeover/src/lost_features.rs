@@ -5,7 +5,6 @@ use skep_diagnosis::finding::shortened;
 use skep_objects::{cron::is_scheduled, service::is_job, settings::SETTINGS};
 use skep_proto::swarmkit::{Cluster, Service};
 
-
 /// A sentence for each feature of Skep that some services use.
 pub fn lost_features(cluster: &Cluster, services: &[Service]) -> Vec<String> {
     let sentence = |loss: &str, uses: &dyn Fn(&Service) -> bool| {

@@ -81,24 +81,43 @@ impl Writers {
     }
 }
 
+/// Why the acknowledged writes were not confirmed.
+#[derive(Debug, thiserror::Error)]
+pub enum WritesError {
+    /// The configs cannot be listed.
+    #[error(transparent)]
+    List(#[from] Box<tonic::Status>),
+    /// Some configs are missing, or exist twice.
+    #[error("of {acknowledged} acknowledged writes these are lost: {lost:?}; doubled: {doubled:?}")]
+    NotKept {
+        /// The number of acknowledged writes.
+        acknowledged: usize,
+        /// The names that are missing.
+        lost: Vec<String>,
+        /// The names that exist more than once.
+        doubled: Vec<String>,
+    },
+}
+
 impl Written {
     /// Checks the configs in the cluster: all acknowledged ones must exist, and none twice.
-    pub async fn check(&self, control: &ControlClient<Channel>) -> Result<(), String> {
+    pub async fn check(&self, control: &ControlClient<Channel>) -> Result<(), WritesError> {
         let request = Request::new(ListConfigsRequest::default());
-        let listed = control.clone().list_configs(request).await.map_err(|s| s.to_string())?;
+        let listed = control.clone().list_configs(request).await.map_err(Box::new)?;
         let name =
             |config: Config| config.spec.and_then(|s| s.annotations).unwrap_or_default().name;
         let mut held: BTreeMap<String, usize> = BTreeMap::new();
         for config in listed.into_inner().configs {
             *held.entry(name(config)).or_default() += 1;
         }
-        let lost: Vec<_> = self.acknowledged.iter().filter(|n| !held.contains_key(*n)).collect();
-        let doubled: Vec<_> = held.iter().filter(|(_, count)| **count > 1).collect();
+        let lost: Vec<_> =
+            self.acknowledged.iter().filter(|n| !held.contains_key(*n)).cloned().collect();
+        let doubled: Vec<_> =
+            held.into_iter().filter(|(_, count)| *count > 1).map(|(name, _)| name).collect();
         if lost.is_empty() && doubled.is_empty() {
             return Ok(());
         }
-        let all = self.acknowledged.len();
-        Err(format!("of {all} acknowledged writes these are lost: {lost:?}; doubled: {doubled:?}"))
+        Err(WritesError::NotKept { acknowledged: self.acknowledged.len(), lost, doubled })
     }
 }
 

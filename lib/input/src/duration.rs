@@ -108,7 +108,7 @@ mod tests {
         }
         assert_eq!(
             duration("1M"),
-            Err("ambiguous unit 'M': write 1m for a minute or 1month".into())
+            Err(InvalidValue::new("ambiguous unit 'M': write 1m for a minute or 1month"))
         );
     }
 

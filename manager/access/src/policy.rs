@@ -144,10 +144,8 @@ impl FromStr for Exception {
                 .parse()
                 .map(Exception::Replicas)
                 .map_err(|_| InvalidValue::new("write replicas=500")),
-            "cpus" => nano_cpus(value)
-                .map(Exception::Cpus),
-            "memory" => memory_bytes(value)
-                .map(Exception::Memory),
+            "cpus" => nano_cpus(value).map(Exception::Cpus),
+            "memory" => memory_bytes(value).map(Exception::Memory),
             _ => Err(expected()),
         }
     }

@@ -1,10 +1,11 @@
 //! Instant queries at a Prometheus, for the gates of canaries.
 
-use std::{error::Error, sync::Arc, time::Duration};
+use std::{error::Error, fmt::Display, sync::Arc, time::Duration};
 
 use http_body_util::{BodyExt as _, Limited};
 use reqwest::{Client, RequestBuilder, Url, redirect::Policy};
 use serde_json::Value;
+use skep_input::InvalidValue;
 use skep_objects::quote::bare;
 use skep_orchestrator::{MetricQuery, QueryError};
 use skep_proto::swarmkit::Secret;
@@ -26,22 +27,20 @@ pub fn queries(store: Store) -> MetricQuery {
             store.view().find_one::<Secret>(By::Name(CREDENTIALS_SECRET.to_owned())).cloned();
         Box::pin(async move {
             let credentials = secret.as_ref().and_then(|secret| secret.spec.as_ref());
-            evaluate(&url, &query, credentials.map(|spec| &*spec.data))
-                .await
-                .map_err(QueryError::Failed)
+            evaluate(&url, &query, credentials.map(|spec| &*spec.data)).await
         })
     })
 }
 
 /// The endpoint for queries of the Prometheus at `base`. The error says what to write instead.
-pub fn query_url(base: &str) -> Result<Url, String> {
-    let expected = || "write a URL such as http://127.0.0.1:9090".to_owned();
+pub fn query_url(base: &str) -> Result<Url, InvalidValue> {
+    let expected = || InvalidValue::new("write a URL such as http://127.0.0.1:9090");
     let url = Url::parse(base).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
     let mut url = url.ok_or_else(expected)?;
     if !url.username().is_empty() || url.password().is_some() {
-        return Err(format!(
+        return Err(InvalidValue::new(format!(
             "everybody who can inspect the swarm can read this URL; put USER:PASSWORD into a secret named {CREDENTIALS_SECRET}"
-        ));
+        )));
     }
     url.path_segments_mut().map_err(|()| expected())?.pop_if_empty().extend(["api", "v1", "query"]);
     Ok(url)
@@ -50,53 +49,63 @@ pub fn query_url(base: &str) -> Result<Url, String> {
 fn authenticated(
     request: RequestBuilder,
     credentials: Option<&[u8]>,
-) -> Result<RequestBuilder, String> {
+) -> Result<RequestBuilder, QueryError> {
     let Some(credentials) = credentials else { return Ok(request) };
     let text = skep_input::decode(credentials)
-        .map_err(|error| format!("secret {CREDENTIALS_SECRET}: {error}"))?;
+        .map_err(|error| failed(format_args!("secret {CREDENTIALS_SECRET}: {error}")))?;
     Ok(match text.trim().split_once(':') {
         Some((user, password)) => request.basic_auth(user, Some(password)),
         None => request.bearer_auth(text.trim()),
     })
 }
 
-async fn evaluate(base: &str, query: &str, credentials: Option<&[u8]>) -> Result<Vec<f64>, String> {
-    let mut url = query_url(base)?;
+async fn evaluate(
+    base: &str,
+    query: &str,
+    credentials: Option<&[u8]>,
+) -> Result<Vec<f64>, QueryError> {
+    let mut url = query_url(base).map_err(failed)?;
     url.query_pairs_mut().append_pair("query", query);
     let mut client = Client::builder().no_proxy().redirect(Policy::none()).timeout(QUERY_TIMEOUT);
     if url.scheme() == "http" {
         // The machine may have no CA certificates.
         client = client.tls_certs_only([]);
     }
-    let client =
-        tokio::task::spawn_blocking(|| client.build()).await.map_err(|error| error.to_string())?;
-    let failed = |error: reqwest::Error| unreachable(&error.without_url());
-    let request = authenticated(client.map_err(failed)?.get(url), credentials)?;
-    let response = request.send().await.map_err(failed)?;
+    let client = tokio::task::spawn_blocking(|| client.build()).await.map_err(failed)?;
+    let no_answer = |error: reqwest::Error| unreachable(&error.without_url());
+    let request = authenticated(client.map_err(no_answer)?.get(url), credentials)?;
+    let response = request.send().await.map_err(no_answer)?;
     if response.status() == http::StatusCode::UNAUTHORIZED {
-        return Err(format!(
+        return Err(QueryError::Failed(format!(
             "Prometheus needs valid credentials; put USER:PASSWORD into a secret named {CREDENTIALS_SECRET}"
-        ));
+        )));
     }
     let (head, body) = http::Response::from(response).into_parts();
     let body =
         Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(|error| unreachable(&*error))?;
     match serde_json::from_slice(&body.to_bytes()) {
         Ok(answer) => values(&answer),
-        Err(_) => Err(format!("the response with status {} is not one of Prometheus", head.status)),
+        Err(_) => Err(QueryError::Failed(format!(
+            "the response with status {} is not one of Prometheus",
+            head.status
+        ))),
     }
 }
 
-fn unreachable(mut error: &(dyn Error + 'static)) -> String {
+fn failed(why: impl Display) -> QueryError {
+    QueryError::Failed(why.to_string())
+}
+
+fn unreachable(mut error: &(dyn Error + 'static)) -> QueryError {
     while let Some(source) = error.source() {
         error = source;
     }
-    format!("the request to Prometheus failed: {}", bare(&error.to_string()))
+    failed(format_args!("the request to Prometheus failed: {}", bare(&error.to_string())))
 }
 
-fn values(answer: &Value) -> Result<Vec<f64>, String> {
+fn values(answer: &Value) -> Result<Vec<f64>, QueryError> {
     if let Some(error) = answer["error"].as_str() {
-        return Err(format!("Prometheus refused it: {}", bare(error)));
+        return Err(QueryError::Failed(format!("Prometheus refused it: {}", bare(error))));
     }
     // A sample is its time, and its value as a string.
     let value = |sample: &Value| sample[1].as_str()?.parse().ok();
@@ -108,7 +117,7 @@ fn values(answer: &Value) -> Result<Vec<f64>, String> {
         }
         _ => None,
     };
-    values.ok_or_else(|| "the result is neither a number nor an instant vector".to_owned())
+    values.ok_or_else(|| failed("the result is neither a number nor an instant vector"))
 }
 
 #[cfg(test)]
@@ -132,7 +141,7 @@ mod tests {
         assert!(answer("matrix", json!([])).is_err());
         assert_eq!(
             values(&json!({ "error": "parse error" })),
-            Err("Prometheus refused it: parse error".into())
+            Err(failed("Prometheus refused it: parse error"))
         );
     }
 
@@ -147,7 +156,7 @@ mod tests {
 
     #[test]
     fn credentials_come_from_a_secret_and_not_from_the_url() {
-        let refusal = query_url("https://ops:hunter2@host").unwrap_err();
+        let refusal = query_url("https://ops:hunter2@host").unwrap_err().to_string();
         assert!(refusal.contains(CREDENTIALS_SECRET) && !refusal.contains("hunter2"), "{refusal}");
         let header = |secret: &[u8]| {
             let request = Client::builder().tls_certs_only([]).build().unwrap().get("http://host");

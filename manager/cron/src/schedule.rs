@@ -8,8 +8,8 @@ use jiff::{
     Timestamp,
     tz::{AmbiguousOffset, TimeZone},
 };
-use skep_input::InvalidValue;
-use skep_objects::{labels::duration, quote::shown};
+use skep_input::{InvalidValue, duration::duration};
+use skep_objects::quote::shown;
 
 /// Longer than any expression that lists each value of each field.
 const EXPRESSION_CHARS_MAX: usize = 1000;

@@ -40,7 +40,7 @@ pub fn dead_manager_after(spec: &ClusterSpec) -> Result<Option<Duration>, Invali
     let Some(text) = labels.and_then(|labels| labels.get(DEAD_AFTER_LABEL)) else {
         return Ok(None);
     };
-    let after = crate::labels::duration(text.trim())?;
+    let after = skep_input::duration::duration(text.trim())?;
     match after {
         Duration::ZERO => Ok(None),
         after if after < DEAD_MANAGER_AFTER_MIN => Err(InvalidValue::new(format!(

@@ -1,7 +1,5 @@
 //! The names of the labels of services, and their values as text. [`crate::settings`] parses them.
 
-use std::time::Duration;
-
 use skep_input::InvalidValue;
 use skep_proto::swarmkit::{Service, ServiceSpec};
 
@@ -57,11 +55,6 @@ pub fn read<T>(
 ) -> Result<Option<T>, InvalidLabel> {
     let value = text(spec, label).map(parse).transpose();
     value.map_err(|why| InvalidLabel::new(label, why.to_string()))
-}
-
-/// Parses a duration such as `1m30s`.
-pub fn duration(text: &str) -> Result<Duration, InvalidValue> {
-    skep_input::duration::duration(text).map_err(|why| InvalidValue::new(why.to_string()))
 }
 
 /// Parses a switch, in the spellings of YAML and of Go.

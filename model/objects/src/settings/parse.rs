@@ -5,8 +5,9 @@ use std::time::Duration;
 use skep_input::InvalidValue;
 use skep_proto::{local_data::DISPOSABLE, lost_nodes::NodeShare, moves::REBALANCE_ON_RETURN};
 
-pub(super) use crate::labels::{boolean, duration};
+pub(super) use crate::labels::boolean;
 use crate::service::DRAIN_DELAY_MAX;
+pub(super) use skep_input::duration::duration;
 
 /// Nobody promotes more canary steps than this.
 const STEPS_MAX: usize = 20;

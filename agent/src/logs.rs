@@ -73,7 +73,7 @@ async fn listen(
         tokio::select! {
             message = subscriptions.message() => match message? {
                 None => return Ok(()),
-                Some(message) if message.close => drop(open.remove(&message.id)),
+                Some(message) if message.close => { open.remove(&message.id); }
                 Some(message) if open.contains_key(&message.id) => {}
                 Some(message) if open.len() >= SUBSCRIPTIONS_MAX => {
                     tracing::warn!(subscription = message.id, "too many readers of logs");
@@ -84,7 +84,7 @@ async fn listen(
                     publishing.push(publish(executor, client.clone(), message, stopped));
                 }
             },
-            Some(id) = publishing.next() => drop(open.remove(&id)),
+            Some(id) = publishing.next() => { open.remove(&id); }
         }
     }
 }

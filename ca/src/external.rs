@@ -353,9 +353,10 @@ fn read_reply(url: &str, status: StatusCode, body: &[u8]) -> Result<Bytes, Exter
         Some(signed) if !signed.certificate.is_empty() => Ok(signed.certificate.into()),
         _ => {
             let words: Vec<_> = reply.errors.into_iter().map(|error| error.message).collect();
-            let reason = match words.is_empty() {
-                true => format!("HTTP status {status}, without a reason"),
-                false => words.join("; "),
+            let reason = if words.is_empty() {
+                format!("HTTP status {status}, without a reason")
+            } else {
+                words.join("; ")
             };
             Err(ExternalError::Refused { url: url.to_owned(), reason })
         }

@@ -22,7 +22,9 @@ pub fn pin(task: &mut Task, node: Option<NodeId>) {
             let labels = &mut annotations.get_or_insert_default().labels;
             labels.insert(PINNED_LABEL.to_owned(), node.to_string());
         }
-        (None, Some(annotations)) => drop(annotations.labels.remove(PINNED_LABEL)),
+        (None, Some(annotations)) => {
+            annotations.labels.remove(PINNED_LABEL);
+        }
         (None, None) => {}
     }
 }

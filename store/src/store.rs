@@ -259,12 +259,11 @@ impl Store {
         let mut writer = self.inner.writer.lock();
         let mut tx = writer.begin()?;
         let result = transaction(&mut tx);
-        let outcome = match result.is_ok() && tx.changes() > 0 {
-            true => TxOutcome::Proposed(writer.propose(tx, permit, IN_FLIGHT_BYTES_EACH_MIN)?),
-            false => {
-                writer.abort(tx);
-                TxOutcome::Read(writer.settled())
-            }
+        let outcome = if result.is_ok() && tx.changes() > 0 {
+            TxOutcome::Proposed(writer.propose(tx, permit, IN_FLIGHT_BYTES_EACH_MIN)?)
+        } else {
+            writer.abort(tx);
+            TxOutcome::Read(writer.settled())
         };
         Ok((result, outcome))
     }

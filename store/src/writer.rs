@@ -187,9 +187,10 @@ impl Writer {
         if entry.len() > PROPOSAL_BYTES_MAX {
             return Err(Refusal::TooLarge);
         }
-        let entry = match packed::is_large(&entry) && leading.proposer.packs(tables) {
-            true => packed::pack(entry, &mut self.packing_buffer),
-            false => entry,
+        let entry = if packed::is_large(&entry) && leading.proposer.packs(tables) {
+            packed::pack(entry, &mut self.packing_buffer)
+        } else {
+            entry
         };
         leading.proposer.propose(leading.epoch, self.next_ticket, entry.clone())?;
         Ok((leading.epoch, entry))
@@ -228,10 +229,13 @@ impl Writer {
         self.head = None;
         let dropped = self.pending.split_off(first);
         let epoch = dropped.front().map(|p| p.epoch);
-        let outcome = |p: &Pending| match Some(p.epoch) == epoch {
-            true => ProposalOutcome::Refused(why),
-            // The proposer's guarantee covers only the refused one's epoch.
-            false => ProposalOutcome::Unknown,
+        let outcome = |p: &Pending| {
+            if Some(p.epoch) == epoch {
+                ProposalOutcome::Refused(why)
+            } else {
+                // The proposer's guarantee covers only the refused one's epoch.
+                ProposalOutcome::Unknown
+            }
         };
         Notifications(
             dropped

@@ -150,9 +150,10 @@ impl<S> Gateway<S> {
         let decided_here = route.on(self.listener) == Exposure::Here
             || self.context.leader.leader() == Leader::Local;
         let is_join = route.method.path == JOIN_PATH;
-        match decided_here && (is_join || !route.is_of_raft()) {
-            true => FormerManagers::Refused,
-            false => FormerManagers::Admitted,
+        if decided_here && (is_join || !route.is_of_raft()) {
+            FormerManagers::Refused
+        } else {
+            FormerManagers::Admitted
         }
     }
 }

@@ -59,13 +59,19 @@ fn cases(home: &Cluster, manager: &Manager) -> Vec<Case> {
     manager.blacklist.demote("former-manager");
     let case = |name, channel, headers, expected| Case { name, channel, headers, expected };
     vec![
-        case("no certificate", home.without_certificate(addr), &[], |m| match m.access.insecure {
-            true => Served("anonymous", ""),
-            false => Denied("no client certificates in request"),
+        case("no certificate", home.without_certificate(addr), &[], |m| {
+            if m.access.insecure {
+                Served("anonymous", "")
+            } else {
+                Denied("no client certificates in request")
+            }
         }),
-        case("worker", worker(), &[], |m| match m.access.worker || m.access.insecure {
-            true => Served("certificate", "worker-1"),
-            false => Denied("unauthorized peer role: remote certificate not part of OUs"),
+        case("worker", worker(), &[], |m| {
+            if m.access.worker || m.access.insecure {
+                Served("certificate", "worker-1")
+            } else {
+                Denied("unauthorized peer role: remote certificate not part of OUs")
+            }
         }),
         case("manager", other_manager(), &[], |_| Served("certificate", "manager-2")),
         case(
@@ -82,18 +88,24 @@ fn cases(home: &Cluster, manager: &Manager) -> Vec<Case> {
             "removed manager",
             channel(&home.node("removed-manager", Role::Manager), addr),
             &[],
-            |m| match m.access.insecure {
-                true => Served("anonymous", ""),
-                false => Denied("node removed-manager was removed from swarm"),
+            |m| {
+                if m.access.insecure {
+                    Served("anonymous", "")
+                } else {
+                    Denied("node removed-manager was removed from swarm")
+                }
             },
         ),
         case(
             "another cluster of the same CA",
             channel(&home.of_other_organization("manager-3", Role::Manager), addr),
             &[],
-            |m| match m.access.insecure {
-                true => Served("anonymous", ""),
-                false => Denied("remote certificate not part of organization: cluster-1"),
+            |m| {
+                if m.access.insecure {
+                    Served("anonymous", "")
+                } else {
+                    Denied("remote certificate not part of organization: cluster-1")
+                }
             },
         ),
         // Its client takes our certificate for a foreign one, just as we take its.
@@ -110,9 +122,12 @@ fn cases(home: &Cluster, manager: &Manager) -> Vec<Case> {
             "worker, passed on by a manager",
             other_manager(),
             forwarded!("worker-1", "cluster-1", "swarm-worker"),
-            |m| match m.access.worker || m.access.insecure {
-                true => Served("forwarded by manager-2", "worker-1"),
-                false => Denied("unauthorized forwarded role, expecting: [swarm-manager]"),
+            |m| {
+                if m.access.worker || m.access.insecure {
+                    Served("forwarded by manager-2", "worker-1")
+                } else {
+                    Denied("unauthorized forwarded role, expecting: [swarm-manager]")
+                }
             },
         ),
         case(
@@ -125,18 +140,24 @@ fn cases(home: &Cluster, manager: &Manager) -> Vec<Case> {
             "former manager",
             channel(&home.node("former-manager", Role::Manager), addr),
             &[],
-            |m| match is_for_current_managers(m) {
-                true => Denied("unauthorized peer role: node former-manager is not a manager"),
-                false => Served("certificate", "former-manager"),
+            |m| {
+                if is_for_current_managers(m) {
+                    Denied("unauthorized peer role: node former-manager is not a manager")
+                } else {
+                    Served("certificate", "former-manager")
+                }
             },
         ),
         case(
             "former manager, passed on by a manager",
             other_manager(),
             forwarded!("former-manager", "cluster-1", "swarm-manager"),
-            |m| match is_for_current_managers(m) {
-                true => Denied("node former-manager is not a manager any more"),
-                false => Served("forwarded by manager-2", "former-manager"),
+            |m| {
+                if is_for_current_managers(m) {
+                    Denied("node former-manager is not a manager any more")
+                } else {
+                    Served("forwarded by manager-2", "former-manager")
+                }
             },
         ),
         case(
@@ -150,9 +171,10 @@ fn cases(home: &Cluster, manager: &Manager) -> Vec<Case> {
             },
         ),
         case("nobody, passed on by a manager", other_manager(), forwarded!("", ""), |m| {
-            match m.access.insecure {
-                true => Served("anonymous", ""),
-                false => Denied("missing information in forwarded request"),
+            if m.access.insecure {
+                Served("anonymous", "")
+            } else {
+                Denied("missing information in forwarded request")
             }
         }),
         case(
@@ -179,27 +201,36 @@ fn cases(home: &Cluster, manager: &Manager) -> Vec<Case> {
             "forged by a worker",
             worker(),
             forwarded!("manager-2", "cluster-1", "swarm-manager"),
-            |m| match m.access.insecure {
-                true => Served("anonymous", ""),
-                false => Denied("unauthorized forwarder role: remote certificate not part of OUs"),
+            |m| {
+                if m.access.insecure {
+                    Served("anonymous", "")
+                } else {
+                    Denied("unauthorized forwarder role: remote certificate not part of OUs")
+                }
             },
         ),
         case(
             "forged by nobody",
             home.without_certificate(addr),
             forwarded!("manager-2", "cluster-1", "swarm-manager"),
-            |m| match m.access.insecure {
-                true => Served("anonymous", ""),
-                false => Denied("unauthorized forwarder role: no client certificates in request"),
+            |m| {
+                if m.access.insecure {
+                    Served("anonymous", "")
+                } else {
+                    Denied("unauthorized forwarder role: no client certificates in request")
+                }
             },
         ),
         case(
             "forged by a removed manager",
             channel(&home.node("removed-manager", Role::Manager), addr),
             forwarded!("manager-2", "cluster-1", "swarm-manager"),
-            |m| match m.access.insecure {
-                true => Served("anonymous", ""),
-                false => Denied("unauthorized forwarder role: node removed-manager was removed"),
+            |m| {
+                if m.access.insecure {
+                    Served("anonymous", "")
+                } else {
+                    Denied("unauthorized forwarder role: node removed-manager was removed")
+                }
             },
         ),
         // SwarmKit believes one value, and only `true`; otherwise the caller's own certificate counts.
@@ -211,9 +242,12 @@ fn cases(home: &Cluster, manager: &Manager) -> Vec<Case> {
                 ("forwarded_cert_cn", "manager-2"),
                 ("forwarded_cert_ou", "swarm-manager"),
             ],
-            |m| match m.access.worker || m.access.insecure {
-                true => Served("certificate", "worker-1"),
-                false => Denied("unauthorized peer role"),
+            |m| {
+                if m.access.worker || m.access.insecure {
+                    Served("certificate", "worker-1")
+                } else {
+                    Denied("unauthorized peer role")
+                }
             },
         ),
     ]

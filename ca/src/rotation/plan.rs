@@ -134,10 +134,8 @@ pub fn decide(
     let current_certificates = certificates(&current.ca_cert)?;
     let external = ExternalSigners::new(config, &current_certificates)?;
     let has_key = |key: &Bytes| !key.is_empty();
-    let desired = match config.signing_ca_cert.is_empty() {
-        true => None,
-        false => Some(desired(config, now)?),
-    };
+    let desired =
+        if config.signing_ca_cert.is_empty() { None } else { Some(desired(config, now)?) };
     let is_current = |certificate: &Certificate| current_certificates[..] == [certificate.clone()];
 
     let mut must_reach = Vec::new();
@@ -275,9 +273,12 @@ impl<'a> ExternalSigners<'a> {
         config: &'a CaConfig,
         current: &[Certificate],
     ) -> Result<ExternalSigners<'a>, RotationRefusal> {
-        let signs_for = |ca: &ExternalCa| match ca.ca_cert.is_empty() {
-            true => Ok(current.to_vec()),
-            false => Certificate::from_pem(&ca.ca_cert),
+        let signs_for = |ca: &ExternalCa| {
+            if ca.ca_cert.is_empty() {
+                Ok(current.to_vec())
+            } else {
+                Certificate::from_pem(&ca.ca_cert)
+            }
         };
         let pair = |ca: &'a ExternalCa| match signs_for(ca) {
             Ok(certificates) => Ok((certificates, ca)),

@@ -31,9 +31,10 @@ impl FromStr for CaDigest {
 
     fn from_str(text: &str) -> Result<CaDigest, &'static str> {
         let text = text.trim().to_ascii_lowercase();
-        match is_number(&text) {
-            true => Ok(CaDigest(text)),
-            false => Err("write the 50 characters that 'skep whoami' shows on a manager"),
+        if is_number(&text) {
+            Ok(CaDigest(text))
+        } else {
+            Err("write the 50 characters that 'skep whoami' shows on a manager")
         }
     }
 }

@@ -66,21 +66,20 @@ impl BackupFile {
     /// Opens the backup, and reads its facts.
     fn open(&self) -> Result<Reader<Box<dyn Read>>, Failure> {
         let passphrase = passphrase(self.passphrase_file.as_deref())?;
-        let input: Box<dyn Read> = match is_standard(&self.file) {
-            true => Box::new(io::stdin().lock()),
-            false => {
-                let failed =
-                    |source| Failure::Input { what: self.file.display().to_string(), source };
-                Box::new(File::open(&self.file).map_err(failed)?)
-            }
+        let input: Box<dyn Read> = if is_standard(&self.file) {
+            Box::new(io::stdin().lock())
+        } else {
+            let failed = |source| Failure::Input { what: self.file.display().to_string(), source };
+            Box::new(File::open(&self.file).map_err(failed)?)
         };
         Reader::open(input, passphrase.as_ref()).map_err(|error| self.unusable(error))
     }
 
     fn unusable(&self, error: BackupError) -> Failure {
-        let name = match is_standard(&self.file) {
-            true => "from standard input".into(),
-            false => self.file.to_string_lossy(),
+        let name = if is_standard(&self.file) {
+            "from standard input".into()
+        } else {
+            self.file.to_string_lossy()
         };
         Failure::Invalid(format!("cannot use backup {name}: {error}"))
     }

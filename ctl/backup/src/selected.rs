@@ -163,10 +163,7 @@ async fn restore_service(session: &Session, spec: ServiceSpec) -> Result<&'stati
         *live = spec;
         Ok(())
     });
-    match changed.await?.spec == service.spec {
-        true => Ok("unchanged"),
-        false => Ok("updated"),
-    }
+    if changed.await?.spec == service.spec { Ok("unchanged") } else { Ok("updated") }
 }
 
 /// Another count of forced updates alone would replace all tasks.

@@ -11,9 +11,8 @@ pub fn shown<'p>(ports: impl IntoIterator<Item = &'p PortConfig>) -> String {
         let next = (a.protocol, a.published_port + 1, a.target_port + 1);
         next == (b.protocol, b.published_port, b.target_port) && a.published_port != 0
     };
-    let range = |first: u32, last: u32| match first == last {
-        true => first.to_string(),
-        false => format!("{first}-{last}"),
+    let range = |first: u32, last: u32| {
+        if first == last { first.to_string() } else { format!("{first}-{last}") }
     };
     let run = |run: &[&PortConfig]| {
         let (first, last) = (run[0], run[run.len() - 1]);

@@ -102,9 +102,10 @@ impl Asset {
             (header::ETAG, HeaderValue::from_str(&tag).unwrap_or(HeaderValue::from_static(""))),
             (header::CONTENT_TYPE, HeaderValue::from_static(self.kind())),
         ];
-        match is_known {
-            true => (StatusCode::NOT_MODIFIED, cached).into_response(),
-            false => (cached, self.content).into_response(),
+        if is_known {
+            (StatusCode::NOT_MODIFIED, cached).into_response()
+        } else {
+            (cached, self.content).into_response()
         }
     }
 }

@@ -27,9 +27,10 @@ pub fn has_fast_timing(cluster: &Cluster) -> bool {
 /// Lets the raft group tick fast, or as SwarmKit does.
 pub fn set_fast_timing(spec: &mut ClusterSpec, fast: bool) {
     let labels = &mut spec.annotations.get_or_insert_default().labels;
-    match fast {
-        true => labels.insert(TIMING_LABEL.into(), TIMING_FAST.into()),
-        false => labels.remove(TIMING_LABEL),
+    if fast {
+        labels.insert(TIMING_LABEL.into(), TIMING_FAST.into())
+    } else {
+        labels.remove(TIMING_LABEL)
     };
 }
 

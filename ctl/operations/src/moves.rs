@@ -119,9 +119,8 @@ impl<'c> MoveProgress<'c> {
         }
         // A task that is already starting is shown only if it has an error, which follows its
         // state.
-        let waits = |task: &&TaskMove| match task.begun {
-            true => task.waits_for.contains(": "),
-            false => !task.waits_for.is_empty(),
+        let waits = |task: &&TaskMove| {
+            if task.begun { task.waits_for.contains(": ") } else { !task.waits_for.is_empty() }
         };
         for task in moves.iter().filter(waits).take(TASKS_NAMED_MAX) {
             let line = format!("{} waits: {}", name(task), one_line(&task.waits_for));

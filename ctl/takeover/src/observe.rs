@@ -163,12 +163,13 @@ pub async fn observe(connection: &Connection) -> Result<SwarmView, Failure> {
 /// Which members have nearly all of the log, as far as this manager can know.
 fn caught_up(raft: &GetRaftStatusResponse) -> BTreeMap<&str, bool> {
     let leads = raft.raft_id == raft.leader_raft_id;
-    let follows = |member: &skep_proto::skep::RaftPeer| match member.raft_id == raft.raft_id {
-        true => {
+    let follows = |member: &skep_proto::skep::RaftPeer| {
+        if member.raft_id == raft.raft_id {
             let lag = raft.commit_index.saturating_sub(raft.applied_index);
             raft.leader_raft_id != 0 && raft.commit_index != 0 && lag <= LAG_ENTRIES_MAX
+        } else {
+            member.progress == "replicate" && member.lag_entries <= LAG_ENTRIES_MAX
         }
-        false => member.progress == "replicate" && member.lag_entries <= LAG_ENTRIES_MAX,
     };
     let known = raft.members.iter().filter(|member| leads || member.raft_id == raft.raft_id);
     known.map(|member| (member.node_id.as_str(), follows(member))).collect()

@@ -189,17 +189,19 @@ fn undo(view: &SwarmView, goal: &Goal) -> Step {
         if node.wanted == NodeRole::Worker {
             // A demotion that is under way ends first, unless the quorum holds it up.
             let ends = node.manages() && view.keeps_quorum_without(&node.id);
-            return match ends {
-                true => Step::Await(WaitCondition::Worker(node.id.clone())),
-                false => Step::Promote(node.id.clone()),
+            return if ends {
+                Step::Await(WaitCondition::Worker(node.id.clone()))
+            } else {
+                Step::Promote(node.id.clone())
             };
         }
         // The leader alone knows how far the others are. A stock leader does not tell.
         if !node.is_reachable_member() || !(stock_leads || is_caught_up(node)) {
             let blind = !stock_leads && node.member.is_some_and(|m| m.caught_up.is_none());
-            return match blind && node.is_reachable_member() {
-                true => Step::Lead(view.own.clone()),
-                false => Step::Await(WaitCondition::Member(node.id.clone())),
+            return if blind && node.is_reachable_member() {
+                Step::Lead(view.own.clone())
+            } else {
+                Step::Await(WaitCondition::Member(node.id.clone()))
             };
         }
     }
@@ -207,9 +209,10 @@ fn undo(view: &SwarmView, goal: &Goal) -> Step {
     let all_promoted = view.nodes.iter().all(|node| !node.is_manager_by_pair || node.manages());
     if all_promoted && view.nodes.iter().any(|node| node.kind == Kind::Stock && node.has_role_label)
     {
-        return match leader.is_some_and(|leader| leader.id == view.own) {
-            true => Step::Await(WaitCondition::Constraints),
-            false => Step::Lead(view.own.clone()),
+        return if leader.is_some_and(|leader| leader.id == view.own) {
+            Step::Await(WaitCondition::Constraints)
+        } else {
+            Step::Lead(view.own.clone())
         };
     }
     // They go while this one leads, if it does: a stock leader does not tell nodes that they were removed.
@@ -243,9 +246,10 @@ fn undo(view: &SwarmView, goal: &Goal) -> Step {
 }
 
 fn demotion(view: &SwarmView, node: &Node) -> Step {
-    match view.keeps_quorum_without(&node.id) {
-        true => Step::Demote(node.id.clone()),
-        false => Step::Await(WaitCondition::Quorum(node.id.clone())),
+    if view.keeps_quorum_without(&node.id) {
+        Step::Demote(node.id.clone())
+    } else {
+        Step::Await(WaitCondition::Quorum(node.id.clone()))
     }
 }
 

@@ -144,9 +144,12 @@ fn every_command_and_option_is_documented() {
     let documented = words(&page, "--").collect::<BTreeSet<_>>();
     let missing: Vec<_> = found
         .iter()
-        .filter(|name| match name.starts_with("--") {
-            true => !documented.contains(name.as_str()),
-            false => !page.contains(name.as_str()),
+        .filter(|name| {
+            if name.starts_with("--") {
+                !documented.contains(name.as_str())
+            } else {
+                !page.contains(name.as_str())
+            }
         })
         .filter(|name| *name != "--version")
         .collect();

@@ -17,15 +17,10 @@ fn files(folder: &Path) -> BTreeMap<String, String> {
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_str().unwrap().to_owned();
-        match path.is_dir() {
-            true => {
-                found.extend(
-                    files(&path).into_iter().map(|(n, text)| (format!("{name}/{n}"), text)),
-                );
-            }
-            false => {
-                found.insert(name, fs::read_to_string(path).unwrap());
-            }
+        if path.is_dir() {
+            found.extend(files(&path).into_iter().map(|(n, text)| (format!("{name}/{n}"), text)));
+        } else {
+            found.insert(name, fs::read_to_string(path).unwrap());
         }
     }
     found

@@ -128,13 +128,14 @@ impl Client {
         name: String,
         data: Bytes,
     ) -> Result<String, Status> {
-        let annotations = Some(match self.in_stack {
-            true => Annotations {
+        let annotations = Some(if self.in_stack {
+            Annotations {
                 name: format!("{STACK}_{name}"),
                 labels: [(STACK_LABEL.to_owned(), STACK.to_owned())].into(),
                 indices: Vec::new(),
-            },
-            false => Annotations { name, ..Annotations::default() },
+            }
+        } else {
+            Annotations { name, ..Annotations::default() }
         });
         let id = match kind {
             Kind::Config => {
@@ -205,9 +206,10 @@ async fn hello(channel: Channel) -> Result<(), Status> {
     let mut request = Request::new(ListClustersRequest::default());
     request.set_timeout(HELLO_LIMIT);
     let reply = ControlClient::new(channel).list_clusters(request).await?;
-    match reply.into_inner().clusters.is_empty() {
-        true => Err(Status::new(Code::FailedPrecondition, "the manager has no cluster")),
-        false => Ok(()),
+    if reply.into_inner().clusters.is_empty() {
+        Err(Status::new(Code::FailedPrecondition, "the manager has no cluster"))
+    } else {
+        Ok(())
     }
 }
 

@@ -232,9 +232,10 @@ fn check(
         outcomes.push(Outcome::of(seed, options, folder)?);
     }
     let differs = outcomes.iter().any(|outcome| outcome.fingerprint != outcomes[0].fingerprint);
-    let failure = match differs {
-        true => Some("determinism: two runs have different timelines"),
-        false => outcomes[0].violation.as_deref(),
+    let failure = if differs {
+        Some("determinism: two runs have different timelines")
+    } else {
+        outcomes[0].violation.as_deref()
     };
     if let Some(failure) = failure {
         let size = if options.reference_size { " --reference-size" } else { "" };

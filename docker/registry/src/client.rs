@@ -134,9 +134,10 @@ impl Client {
         let url = response.url().clone();
         let (head, body) = http::Response::from(response).into_parts();
         let body = Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(|error| {
-            match error.is::<LengthLimitError>() {
-                true => RegistryError::invalid(&url, error.to_string()),
-                false => failed(&*error),
+            if error.is::<LengthLimitError>() {
+                RegistryError::invalid(&url, error.to_string())
+            } else {
+                failed(&*error)
             }
         })?;
         Ok(Response { url, status: head.status, headers: head.headers, body: body.to_bytes() })

@@ -55,7 +55,9 @@ pub async fn info(State(context): State<Arc<Context>>) -> Result<Response, ApiEr
     for problem in problems {
         match info.get_mut("Warnings") {
             Some(Value::Array(warnings)) => warnings.push(format!("WARNING: {problem}").into()),
-            _ => drop(info.insert("Warnings".to_owned(), json!([format!("WARNING: {problem}")]))),
+            _ => {
+                info.insert("Warnings".to_owned(), json!([format!("WARNING: {problem}")]));
+            }
         }
     }
     Ok(Json(info).into_response())

@@ -106,9 +106,10 @@ fn logs(
     });
     let mut response = Body::from_stream(frames).into_response();
     if version >= ApiVersion(42) {
-        let kind = match is_raw {
-            true => "application/vnd.docker.raw-stream",
-            false => "application/vnd.docker.multiplexed-stream",
+        let kind = if is_raw {
+            "application/vnd.docker.raw-stream"
+        } else {
+            "application/vnd.docker.multiplexed-stream"
         };
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     }

@@ -48,12 +48,11 @@ async fn list(
         ..Default::default()
     };
     // The reply to a full list carries the permit that limits concurrent long lists.
-    let found = match filters == Filters::default() {
-        true => {
-            let all = swarm.list_nodes(ListNodesRequest::default()).await?;
-            all.map(|all| machines::present_all(all.nodes))
-        }
-        false => machines::list(&mut swarm, filters).await?.into(),
+    let found = if filters == Filters::default() {
+        let all = swarm.list_nodes(ListNodesRequest::default()).await?;
+        all.map(|all| machines::present_all(all.nodes))
+    } else {
+        machines::list(&mut swarm, filters).await?.into()
     };
     list::answer(found, move |nodes| list::json(nodes.iter().map(|node| shape(node, version))))
         .await

@@ -102,9 +102,10 @@ impl Listing {
                 |s: &swarmkit::Service| mode(s.spec.as_ref().and_then(|s| s.mode.as_ref()));
             services.retain(|service| self.modes.iter().any(|asked| asked == mode_of(service)));
         }
-        match self.with_status {
-            true => statuses(&mut self.swarm, services).await,
-            false => Ok(Statuses::new()),
+        if self.with_status {
+            statuses(&mut self.swarm, services).await
+        } else {
+            Ok(Statuses::new())
         }
     }
 }
@@ -186,9 +187,10 @@ async fn create(
     let of_image = pull::prepare(&context, version, &mut task, pull::options(&headers)).await;
     spec.task = Some(task.into());
     let warnings = warnings(of_image, &spec);
-    let service = match spec.annotations.as_ref().is_some_and(|own| own.name.is_empty()) {
-        true => create_with_random_name(&mut swarm, spec).await?,
-        false => create_with_spec(&mut swarm, spec).await?,
+    let service = if spec.annotations.as_ref().is_some_and(|own| own.name.is_empty()) {
+        create_with_random_name(&mut swarm, spec).await?
+    } else {
+        create_with_spec(&mut swarm, spec).await?
     };
     let mut created = json!({ "ID": service.id });
     if let Some(warnings) = warnings {

@@ -93,9 +93,10 @@ async fn measure(options: &BenchOptions, dir: &Path) -> anyhow::Result<()> {
         processes.push(Process::start(id, &peers, dir, options)?);
     }
     let leader = await_leader(&processes).await?;
-    let targets: Vec<String> = match options.leader_only {
-        true => vec![processes[leader].clients.clone()],
-        false => processes.iter().map(|process| process.clients.clone()).collect(),
+    let targets: Vec<String> = if options.leader_only {
+        vec![processes[leader].clients.clone()]
+    } else {
+        processes.iter().map(|process| process.clients.clone()).collect()
     };
     let end = Instant::now() + WARM_UP + Duration::from_secs(options.seconds);
     let streams = (0..options.streams).map(|stream| {

@@ -115,9 +115,10 @@ impl Leaders {
             },
             Err(status) => {
                 let text = format!("the leader at {addr} does not answer: {}", status.message());
-                match never_left(&status) {
-                    true => Err(CallError::NotDone(text)),
-                    false => Err(CallError::Unknown(text)),
+                if never_left(&status) {
+                    Err(CallError::NotDone(text))
+                } else {
+                    Err(CallError::Unknown(text))
                 }
             }
         }

@@ -108,10 +108,12 @@ impl Group {
         let service = Service::new(shared.clone(), owner, stop.clone());
         serve(listener, setup.security.clone(), service, routes, stop.clone());
 
-        let start = match again {
-            true => Start::Restart,
-            false if identity.entered => return Err(EnterError::LogLost),
-            false => first_start(&setup, &shared, &mut folder).await?,
+        let start = if again {
+            Start::Restart
+        } else if identity.entered {
+            return Err(EnterError::LogLost);
+        } else {
+            first_start(&setup, &shared, &mut folder).await?
         };
         if again {
             enter::check_others(&setup, &shared, identity.cluster).await?;
@@ -219,9 +221,10 @@ impl Group {
 
     async fn say_where(&self, setup: &Setup) -> Result<(), Status> {
         let request = enter::request(setup, self.folder.lock().await.identity());
-        let to = match self.node.status().leads() {
-            true => setup.addr.clone(),
-            false => leader_addr(&self.node, false)?,
+        let to = if self.node.status().leads() {
+            setup.addr.clone()
+        } else {
+            leader_addr(&self.node, false)?
         };
         ask::join(&self.shared.security, &to, request).await.map(drop)
     }

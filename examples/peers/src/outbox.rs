@@ -71,10 +71,7 @@ impl Outbox {
     pub async fn filled(&self) {
         std::future::poll_fn(|cx| {
             self.filled.register(cx.waker());
-            match self.queue.lock().messages.is_empty() {
-                true => Poll::Pending,
-                false => Poll::Ready(()),
-            }
+            if self.queue.lock().messages.is_empty() { Poll::Pending } else { Poll::Ready(()) }
         })
         .await;
     }

@@ -265,10 +265,7 @@ impl<H: FnMut(Request<Body>) -> ResponseFuture> Connection<H> {
             return self.with_call(stream, |_| Err(Code::Protocol));
         }
         // gRPC has no use for the trailers of a request: they only end it.
-        match ends_stream {
-            true => self.with_call(stream, |call| call.receive(&[], 0, true)),
-            false => Ok(()),
-        }
+        if ends_stream { self.with_call(stream, |call| call.receive(&[], 0, true)) } else { Ok(()) }
     }
 
     fn start(&mut self, stream: u32, head: Head) -> Result<(), Code> {

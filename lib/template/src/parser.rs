@@ -315,9 +315,10 @@ impl<'t, D: Dialect> Parser<'t, '_, D> {
     }
 
     fn check_variable(&self, name: &'t str) -> Result<(), ErrorKind> {
-        match self.variables.contains(&name) {
-            true => Ok(()),
-            false => Err(ErrorKind::UndefinedVariable(name.to_owned())),
+        if self.variables.contains(&name) {
+            Ok(())
+        } else {
+            Err(ErrorKind::UndefinedVariable(name.to_owned()))
         }
     }
 

@@ -110,11 +110,12 @@ impl FromStr for Exception {
         }
         let (kind, value) = text.split_once('=').unwrap_or((text, ""));
         let (kind, value) = (kind.trim().to_ascii_lowercase(), value.trim());
-        let shared = |kind| match value == ANY_NAME || value.contains([',', ' ']) {
-            true => {
+        let shared = |kind| {
+            if value == ANY_NAME || value.contains([',', ' ']) {
                 Err(InvalidValue::new(format!("write the name of one {kind}, as in {kind}=proxy")))
+            } else {
+                Ok(Exception::Shared(kind, value.to_owned()))
             }
-            false => Ok(Exception::Shared(kind, value.to_owned())),
         };
         match kind.as_str() {
             _ if value.is_empty() => FEATURES
@@ -161,11 +162,12 @@ fn expected() -> InvalidValue {
 fn bind(value: &str) -> Result<Exception, InvalidValue> {
     let (path, is_read_only) =
         value.strip_suffix(":ro").map_or((value, false), |path| (path, true));
-    match path.starts_with('/') && !path.contains([':', '{', '*']) {
-        true => Ok(Exception::Bind { path: path.to_owned(), is_read_only }),
-        false => Err(InvalidValue::new(
+    if path.starts_with('/') && !path.contains([':', '{', '*']) {
+        Ok(Exception::Bind { path: path.to_owned(), is_read_only })
+    } else {
+        Err(InvalidValue::new(
             "write one path of the host, as in bind=/srv/shop or bind=/etc/localtime:ro",
-        )),
+        ))
     }
 }
 

@@ -162,10 +162,10 @@ fn earlier_spec(
         redact::spec(spec, true);
         spec.task.iter_mut().for_each(|task| task.force_update = 0);
     }
-    match unscaled == compared {
-        true => Checker::new(scope.tables, stack_of(service).unwrap_or_default())
-            .scale(current, earlier),
-        false => checker_for(scope, service)?.service(Some(current), earlier),
+    if unscaled == compared {
+        Checker::new(scope.tables, stack_of(service).unwrap_or_default()).scale(current, earlier)
+    } else {
+        checker_for(scope, service)?.service(Some(current), earlier)
     }
 }
 
@@ -305,11 +305,12 @@ fn released(scope: &Scope<'_>, request: &skep::ReleaseSlotsRequest) -> Result<()
                 .ok_or(missing)?
         }
     };
-    match checker.has(Feature::Placement) || request.to_node_id.is_empty() {
-        true => Ok(()),
-        false => Err(Refusal::Denied(
+    if checker.has(Feature::Placement) || request.to_node_id.is_empty() {
+        Ok(())
+    } else {
+        Err(Refusal::Denied(
             "choosing a node needs the exception 'placement'; see 'skep stack allow'".to_owned(),
-        )),
+        ))
     }
 }
 

@@ -65,9 +65,10 @@ impl<'s> Scope<'s> {
         kind: Kind,
         stack: Option<&str>,
     ) -> Result<(), Refusal> {
-        match self.may(permission, stack) {
-            true => Ok(()),
-            false => Err(self.principal.lacks(permission, &format!(" for this {kind}"))),
+        if self.may(permission, stack) {
+            Ok(())
+        } else {
+            Err(self.principal.lacks(permission, &format!(" for this {kind}")))
         }
     }
 

@@ -156,7 +156,9 @@ impl AllocationCache {
             let held = allocations.ipam.held(&id);
             match held.filter(|(_, owner)| matches!(owner, Owner::Task(_))).count() {
                 0 => allocations.drop_network(id),
-                tasks => drop(allocations.removed_networks.insert(id, tasks)),
+                tasks => {
+                    allocations.removed_networks.insert(id, tasks);
+                }
             }
         }
     }

@@ -45,7 +45,9 @@ impl Dirty {
         loop {
             let item = self.first()?;
             match self.in_flight.entry(item) {
-                Entry::Occupied(mut again) => drop(again.insert(true)),
+                Entry::Occupied(mut again) => {
+                    again.insert(true);
+                }
                 Entry::Vacant(entry) => {
                     entry.insert(false);
                     return Some(item);

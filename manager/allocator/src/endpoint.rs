@@ -54,12 +54,13 @@ fn has_addresses(tables: &Tables, allocations: &mut Allocations, service: &Servi
     if !is_virtual(service) {
         return had.is_empty();
     }
-    let ingress = match skep_objects::service::needs_ingress(service) {
-        true => match allocations.ingress(tables) {
+    let ingress = if skep_objects::service::needs_ingress(service) {
+        match allocations.ingress(tables) {
             Some(ingress) => Some(ingress.id.as_str()),
             None => return false,
-        },
-        false => None,
+        }
+    } else {
+        None
     };
     let targets = skep_objects::service::networks(service);
     let wanted = |id: &str| ingress == Some(id) || targets.iter().any(|config| config.target == id);

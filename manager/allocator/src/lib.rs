@@ -178,7 +178,9 @@ impl Allocator {
                 Event::Network(change) => self.network_changed(change, &mut freed),
                 Event::Service(change) => self.service_changed(change, &mut freed),
                 Event::Node(change) => match (&change.old, &change.new) {
-                    (None, Some(_)) => drop(self.dirty.nodes.insert(change.id.into())),
+                    (None, Some(_)) => {
+                        self.dirty.nodes.insert(change.id.into());
+                    }
                     (Some(old), None) => {
                         self.cache.node_removed(old, &mut freed);
                         self.status.node_waits(change.id.into(), &[]);

@@ -150,11 +150,10 @@ fn node(
         // Thousands of nodes may wait for one network, which is warned about as a whole.
         tracing::debug!("load balancer of node {id} is blocked: {reason}");
     }
-    Ok(match blocked.is_empty() {
-        true => PassOutcome::Done,
-        false => {
-            PassOutcome::Blocked(blocked.iter().flat_map(BlockReason::wake_conditions).collect())
-        }
+    Ok(if blocked.is_empty() {
+        PassOutcome::Done
+    } else {
+        PassOutcome::Blocked(blocked.iter().flat_map(BlockReason::wake_conditions).collect())
     })
 }
 

@@ -78,9 +78,10 @@ impl fmt::Display for NetworkRoom {
         let used = total - free;
         let subnets = subnets.join(", ");
         write!(f, "network {name}: {used} of {total} addresses of {subnets} are in use; ")?;
-        match self.is_ingress {
-            true => write!(f, "{REPLACE_INGRESS} before new nodes have to wait"),
-            false => f.write_str("move services to a larger network before new tasks have to wait"),
+        if self.is_ingress {
+            write!(f, "{REPLACE_INGRESS} before new nodes have to wait")
+        } else {
+            f.write_str("move services to a larger network before new tasks have to wait")
         }
     }
 }

@@ -58,7 +58,9 @@ impl AllocatorStatus {
         for (node, reason) in &*self.0.waiting.lock() {
             match by_reason.get_mut(reason) {
                 Some(nodes) => nodes.push(*node),
-                None => drop(by_reason.insert(reason.clone(), vec![*node])),
+                None => {
+                    by_reason.insert(reason.clone(), vec![*node]);
+                }
             }
         }
         by_reason

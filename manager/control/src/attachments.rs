@@ -148,10 +148,7 @@ fn attachable<'a>(tables: &'a Tables, target: &str) -> Result<&'a Arc<Network>, 
 fn make_room(tx: &mut Tx, node: NodeId) -> Result<bool, Status> {
     let (mut live, mut ended) = (0, Vec::<TaskId>::new());
     for task in tx.find::<Task>(By::Node(node)).filter(|task| is_attachment(task)) {
-        match has_ended(task) {
-            true => ended.extend(task.id.parse::<TaskId>()),
-            false => live += 1,
-        }
+        if has_ended(task) { ended.extend(task.id.parse::<TaskId>()) } else { live += 1 }
     }
     if live + ended.len() >= ATTACHMENTS_PER_NODE_MAX {
         for id in ended.iter().take(ENDED_REMOVED_MAX) {
@@ -193,10 +190,7 @@ fn attachment(
 
 /// The text, escaped if it is not printable.
 fn name(text: &str) -> String {
-    match text.bytes().all(|b| b.is_ascii_graphic()) {
-        true => text.to_owned(),
-        false => shown(text),
-    }
+    if text.bytes().all(|b| b.is_ascii_graphic()) { text.to_owned() } else { shown(text) }
 }
 
 fn refused(error: StoreError) -> Status {

@@ -31,10 +31,7 @@ impl Policy {
     /// The policy of a service that is scheduled, and whose labels are valid.
     pub fn of(service: &Service) -> Option<Policy> {
         let spec = service.spec.as_ref().filter(|_| is_scheduled(service))?;
-        match is_job_spec(spec) {
-            true => Policy::of_job(spec).ok()?,
-            false => Policy::of_cronjob(spec).ok(),
-        }
+        if is_job_spec(spec) { Policy::of_job(spec).ok()? } else { Policy::of_cronjob(spec).ok() }
     }
 
     /// The policy in Skep's labels; `None` without a schedule.

@@ -80,12 +80,11 @@ impl Schedule {
                 let cron =
                     Box::new(parser.parse(&expression).map_err(|_| InvalidValue::new(FORM))?);
                 let hours = words.iter().rev().nth(3).copied().unwrap_or(&expression);
-                match ["*", "*/1", "0-23", "@hourly"]
-                    .iter()
-                    .any(|all| hours.eq_ignore_ascii_case(all))
+                if ["*", "*/1", "0-23", "@hourly"].iter().any(|all| hours.eq_ignore_ascii_case(all))
                 {
-                    true => Times::Hourly(cron),
-                    false => Times::Daily(cron),
+                    Times::Hourly(cron)
+                } else {
+                    Times::Daily(cron)
                 }
             }
         };

@@ -141,7 +141,9 @@ impl Timer {
         self.polled.remove(&id);
         match next {
             Next::Never => {}
-            Next::Running => drop(self.polled.insert(id)),
+            Next::Running => {
+                self.polled.insert(id);
+            }
             Next::At(due) => {
                 self.due.insert(id, due);
                 self.by_time.insert((due, id));

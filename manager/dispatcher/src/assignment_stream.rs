@@ -134,11 +134,10 @@ impl AssignmentStream {
         if let Some(end) = self.signal.borrow_and_update().end {
             return Err(end.into());
         }
-        match self.queue.is_replaced() {
-            true => {
-                Err(Status::aborted("another stream of assignments was opened in this session"))
-            }
-            false => Ok(()),
+        if self.queue.is_replaced() {
+            Err(Status::aborted("another stream of assignments was opened in this session"))
+        } else {
+            Ok(())
         }
     }
 }
@@ -180,9 +179,10 @@ pub(super) fn assignments(
         AssignmentStream::new(leadership, session),
         sent,
         |(set, deferred, metrics), view, dirty, first| {
-            let message = match first {
-                true => Some(set.complete(view)),
-                false => set.incremental(view, dirty, |id, task| deferred.defers(id, task)),
+            let message = if first {
+                Some(set.complete(view))
+            } else {
+                set.incremental(view, dirty, |id, task| deferred.defers(id, task))
             };
             deferred.keep(|id| dirty.deferred.contains_key(id));
             if let Some(message) = &message {

@@ -63,9 +63,10 @@ impl Agent {
                 Item::Config(config) => format!("config {}", config.id),
                 Item::Volume(volume) => format!("volume {}", volume.id),
             };
-            match remove {
-                true => assert!(self.others.remove(&key), "{key} is not there"),
-                false => assert!(self.others.insert(key.clone()), "{key} is there already"),
+            if remove {
+                assert!(self.others.remove(&key), "{key} is not there")
+            } else {
+                assert!(self.others.insert(key.clone()), "{key} is there already")
             }
         }
     }

@@ -99,9 +99,10 @@ async fn write(leadership: &Leadership, writes: Vec<NodeWrite>) -> Vec<NodeWrite
     let unproven = |(write, result): (&NodeWrite, &Result<bool, _>)| {
         write.done.is_some() && *result == Ok(false)
     };
-    let proof = match writes.iter().zip(&results).any(unproven) {
-        true => leadership.group.read_barrier().await.map_err(|e| WriteError::Store(e.to_string())),
-        false => Ok(()),
+    let proof = if writes.iter().zip(&results).any(unproven) {
+        leadership.group.read_barrier().await.map_err(|e| WriteError::Store(e.to_string()))
+    } else {
+        Ok(())
     };
     let mut again = Vec::new();
     for (write, result) in writes.into_iter().zip(results) {

@@ -91,13 +91,12 @@ impl Bench {
                     finished.insert(id);
                 }
                 let stopping = task.desired_state > TaskState::Running as i32;
-                let next = match stopping {
-                    true => {
-                        (status.state <= TaskState::Running as i32).then_some(TaskState::Shutdown)
-                    }
-                    false => STATES.into_iter().find(|s| *s as i32 > status.state).filter(|s| {
+                let next = if stopping {
+                    (status.state <= TaskState::Running as i32).then_some(TaskState::Shutdown)
+                } else {
+                    STATES.into_iter().find(|s| *s as i32 > status.state).filter(|s| {
                         task.desired_state > TaskState::Ready as i32 || *s <= TaskState::Ready
-                    }),
+                    })
                 };
                 let Some(next) = next else { continue };
                 let node = (next == TaskState::Assigned).then(|| {

@@ -189,9 +189,10 @@ fn reconcile(
     };
     // The history of a removed node may be long, and can be deleted in parts.
     let deletes = |change: &Change| matches!(change, Change::Delete(_));
-    let (changes, more) = match decision.changes.iter().all(deletes) {
-        true => first_batch(tx, decision.changes),
-        false => (decision.changes, false),
+    let (changes, more) = if decision.changes.iter().all(deletes) {
+        first_batch(tx, decision.changes)
+    } else {
+        (decision.changes, false)
     };
     make(tx, cache, changes)?;
     Ok(ActionOutcome { more, ..outcome })
@@ -278,9 +279,10 @@ fn first_batch(tx: &Tx, mut changes: Vec<Change>) -> (Vec<Change>, bool) {
 
 /// A task that no worker has yet is deleted at once.
 fn removal(task: &Task, id: TaskId) -> Change {
-    match state(task) < TaskState::Assigned as i32 {
-        true => Change::Delete(id),
-        false => Change::Desire(id, TaskState::Remove),
+    if state(task) < TaskState::Assigned as i32 {
+        Change::Delete(id)
+    } else {
+        Change::Desire(id, TaskState::Remove)
     }
 }
 

@@ -140,9 +140,10 @@ impl ReconcileState {
             Action::Report { service, outcome, .. } => self.record_report(service, outcome),
             Action::Prune(at) => {
                 self.prunable.extend(outcome.more.then_some(at));
-                match outcome.overfull {
-                    true => drop(self.overfull.insert(at)),
-                    false => drop(self.overfull.remove(&at)),
+                if outcome.overfull {
+                    self.overfull.insert(at);
+                } else {
+                    self.overfull.remove(&at);
                 }
             }
             Action::RecordNode(_)
@@ -164,7 +165,9 @@ impl ReconcileState {
         match (&mut known.update, outcome.moved) {
             (Some(update), Some(to)) => update.moved(at.slot, to),
             (Some(_), None) => known.overlooked |= outcome.stale,
-            (None, _) if outcome.stale => drop(self.dirty.insert(at.service)),
+            (None, _) if outcome.stale => {
+                self.dirty.insert(at.service);
+            }
             (None, _) => {}
         }
         if outcome.vacant && !known.job {

@@ -51,7 +51,9 @@ pub(super) fn make(
                     labels.extend(value.map(|value| (label.to_owned(), value)));
                 })?);
             }
-            Change::Delete(id) => drop(tx.remove::<Task>(&id)?),
+            Change::Delete(id) => {
+                tx.remove::<Task>(&id)?;
+            }
         }
     }
     Ok(())

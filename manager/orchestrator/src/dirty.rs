@@ -49,9 +49,10 @@ pub(super) fn differs_from(source: TaskSource<'_>, task: &Task, node: Option<&No
         return false;
     }
     let (Some(wanted), Some(own)) = (wanted, task.spec.as_ref()) else { return true };
-    let own = match node.is_some_and(|node| meets_constraints(source, node)) {
-        true => &with_constraints_of(own, wanted),
-        false => &**own,
+    let own = if node.is_some_and(|node| meets_constraints(source, node)) {
+        &with_constraints_of(own, wanted)
+    } else {
+        &**own
     };
     **wanted != *own && (!has_its_image(task) || *wanted != with_pull_options_of(own, wanted))
 }

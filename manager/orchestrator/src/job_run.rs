@@ -70,8 +70,5 @@ pub(super) fn retired_state(tables: &Tables, job: &Service, task: &Task) -> Opti
             job_schedule::get(tables, &job.id)
                 .map_or(true, |record| job_schedule::keeps_tasks(&record, run.index))
         });
-    match is_kept {
-        true => is_alive(task).then_some(TaskState::Shutdown),
-        false => Some(TaskState::Remove),
-    }
+    if is_kept { is_alive(task).then_some(TaskState::Shutdown) } else { Some(TaskState::Remove) }
 }

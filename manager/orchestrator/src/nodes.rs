@@ -69,9 +69,10 @@ pub(super) fn job_eligibility(service: &Service, node: Option<&Node>) -> Eligibi
         return Eligibility::Ineligible;
     }
     let takes = state(node) == State::Ready && availability(node) == Availability::Active;
-    match takes && meets_constraints(TaskSource::current(service), node) {
-        true => Eligibility::Eligible,
-        false => Eligibility::KeepsTask,
+    if takes && meets_constraints(TaskSource::current(service), node) {
+        Eligibility::Eligible
+    } else {
+        Eligibility::KeepsTask
     }
 }
 

@@ -47,9 +47,10 @@ impl ReconcileState {
             return;
         }
         let id = NodeId(change.id);
-        match is_unavailable(new) {
-            true => drop(self.available_nodes.remove(&id)),
-            false => drop(self.available_nodes.insert(id)),
+        if is_unavailable(new) {
+            self.available_nodes.remove(&id);
+        } else {
+            self.available_nodes.insert(id);
         }
         self.changed_nodes.insert(id);
     }

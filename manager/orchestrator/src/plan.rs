@@ -298,10 +298,7 @@ fn nodes_to_reconcile(
 
 fn eligibility_of(tables: &Tables, service: &Service, node: NodeId) -> Eligibility {
     let node = tables.get::<Node>(&node).map(|node| &**node);
-    match is_job(service) {
-        true => job_eligibility(service, node),
-        false => eligibility(service, node),
-    }
+    if is_job(service) { job_eligibility(service, node) } else { eligibility(service, node) }
 }
 
 fn wanted(tasks: &[&Arc<Task>]) -> usize {

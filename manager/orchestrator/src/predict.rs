@@ -85,9 +85,10 @@ pub fn empty_slot_reason(tables: &Tables, task: &Task) -> Option<NoRestartReason
     let at = SlotId { service: service.id.parse().ok()?, slot: slot_of(service, task)? };
     let (tasks, _) = split_by_run(service, tasks_at(tables, at));
     let is_last = tasks.last().is_some_and(|last| last.id == task.id);
-    match is_last && !tasks.iter().any(|task| is_wanted(task)) {
-        true => no_restart_reason(task, &tasks),
-        false => None,
+    if is_last && !tasks.iter().any(|task| is_wanted(task)) {
+        no_restart_reason(task, &tasks)
+    } else {
+        None
     }
 }
 
@@ -115,9 +116,10 @@ fn occupied(
     tasks: &[&Arc<Task>],
 ) -> Option<PredictedSlot> {
     let task = tasks.iter().rev().find(|task| is_wanted(task))?;
-    let change = match is_dirty(service, task, node_of(task, tables)) {
-        true => SlotChange::Replace,
-        false => SlotChange::Keep,
+    let change = if is_dirty(service, task, node_of(task, tables)) {
+        SlotChange::Replace
+    } else {
+        SlotChange::Keep
     };
     Some(predicted(change, at, Some(task)))
 }

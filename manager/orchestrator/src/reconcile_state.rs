@@ -116,9 +116,10 @@ impl TrackedService {
 
     /// Where a task of this service belongs.
     pub(super) fn slot_of(&self, task: &Task) -> Option<Slot> {
-        match self.global {
-            true => task.node_id.parse().ok().map(Slot::Node),
-            false => Some(Slot::Number(task.slot)),
+        if self.global {
+            task.node_id.parse().ok().map(Slot::Node)
+        } else {
+            Some(Slot::Number(task.slot))
         }
     }
 
@@ -191,10 +192,18 @@ impl ReconcileState {
         {
             self.wakes.pop();
             match what {
-                Wake::Slot(at) => drop(self.touched.insert(at)),
-                Wake::Update(service) => drop(self.due_updates.insert(service)),
-                Wake::Service(service) => drop(self.dirty.insert(service)),
-                Wake::Leaving(task) => drop(self.left.insert(task)),
+                Wake::Slot(at) => {
+                    self.touched.insert(at);
+                }
+                Wake::Update(service) => {
+                    self.due_updates.insert(service);
+                }
+                Wake::Service(service) => {
+                    self.dirty.insert(service);
+                }
+                Wake::Leaving(task) => {
+                    self.left.insert(task);
+                }
             }
         }
     }

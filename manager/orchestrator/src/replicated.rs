@@ -50,9 +50,10 @@ pub(super) fn scale(
     let missing = usize::try_from(replicas).unwrap_or(usize::MAX).saturating_sub(held.len());
     let taken: Vec<u64> = held.iter().map(|(slot, _)| *slot).collect();
     let is_sticky = is_sticky(tables, service);
-    let fill = match is_sticky && missing > 0 {
-        true => former_first(tables, service, &taken, missing),
-        false => lowest_free(&taken, missing),
+    let fill = if is_sticky && missing > 0 {
+        former_first(tables, service, &taken, missing)
+    } else {
+        lowest_free(&taken, missing)
     };
     let leave = |tasks: &[&Arc<Task>]| {
         tasks.iter().any(|task| task.desired_state < TaskState::Remove as i32)

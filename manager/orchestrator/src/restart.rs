@@ -194,9 +194,10 @@ pub(super) fn start(
     }
     if others.iter().any(|old| is_leaving(old)) {
         let service = tables.get_text::<Service>(&new.service_id);
-        return match service.is_some_and(|service| UpdatePlan::of(service).start_first) {
-            true => Start::Now,
-            false => Start::AfterStop(now.after(STOP_TIMEOUT)),
+        return if service.is_some_and(|service| UpdatePlan::of(service).start_first) {
+            Start::Now
+        } else {
+            Start::AfterStop(now.after(STOP_TIMEOUT))
         };
     }
     // The predecessor is told later than the new task is made if it moves, or was leaving.
@@ -204,10 +205,7 @@ pub(super) fn start(
     let told = told.map_or(created, |told| told.max(created));
     let since = if told > now.after(STOP_TIMEOUT) { started } else { told.max(started) };
     let limit = since.after(STOP_TIMEOUT);
-    match limit > now && others.iter().any(stopping) {
-        true => Start::AfterStop(limit),
-        false => Start::Now,
-    }
+    if limit > now && others.iter().any(stopping) { Start::AfterStop(limit) } else { Start::Now }
 }
 
 fn delay_after(old: &Task, new: &Task, tables: &Tables) -> Duration {
@@ -215,9 +213,10 @@ fn delay_after(old: &Task, new: &Task, tables: &Tables) -> Duration {
     let of_same_spec = old.spec_version == new.spec_version;
     let drained = node.is_some_and(is_drained);
     let ended_before = has_ended(old) && ended_at(old) <= UnixMicros::created(new);
-    match of_same_spec && !drained && !is_wanted(old) && (ended_before || is_lost(node)) {
-        true => delay(old),
-        false => Duration::ZERO,
+    if of_same_spec && !drained && !is_wanted(old) && (ended_before || is_lost(node)) {
+        delay(old)
+    } else {
+        Duration::ZERO
     }
 }
 

@@ -127,9 +127,10 @@ fn has_worked(tables: &Tables, service: &Service, now: UnixMicros) -> bool {
         }
         _ => {}
     }
-    let works = |task: &Task| match is_job(service) {
-        true => state(task) == TaskState::Complete as i32,
-        false => {
+    let works = |task: &Task| {
+        if is_job(service) {
+            state(task) == TaskState::Complete as i32
+        } else {
             let since = task.status.as_ref().map(UnixMicros::of_status).unwrap_or_default();
             is_wanted(task)
                 && state(task) == TaskState::Running as i32

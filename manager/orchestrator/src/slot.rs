@@ -157,9 +157,10 @@ impl<'a> SlotState<'a> {
         let replaced =
             self.replace_failed(&failed, &kept, eligibility, started, rng, &mut decision);
         for task in &kept {
-            match task.desired_state == TaskState::Preparing as i32 {
-                true => self.take_over(task, &kept, &mut decision),
-                false => self.start_when_due(task, started, &mut decision),
+            if task.desired_state == TaskState::Preparing as i32 {
+                self.take_over(task, &kept, &mut decision)
+            } else {
+                self.start_when_due(task, started, &mut decision)
             }
         }
         if self.is_global() && !replaced && eligibility == Eligibility::Eligible && self.is_vacant()
@@ -213,9 +214,10 @@ impl<'a> SlotState<'a> {
             self.tasks.iter().any(|task| is_on_worker(task))
                 && is_sticky_slot(self.tables, self.source)
         };
-        let desired = match self.tasks.iter().any(running) || may_write() {
-            true => TaskState::Ready,
-            false => TaskState::Running,
+        let desired = if self.tasks.iter().any(running) || may_write() {
+            TaskState::Ready
+        } else {
+            TaskState::Running
         };
         if desired == TaskState::Ready && may_write() {
             decision.again(self.now.into());
@@ -364,9 +366,10 @@ impl<'a> SlotState<'a> {
         if waits_until(self.service, node).is_some_and(|until| until > self.now.into()) {
             return Eligibility::KeepsTask;
         }
-        match is_job(self.service) {
-            true => job_eligibility(self.service, node),
-            false => eligibility_for(self.source, node),
+        if is_job(self.service) {
+            job_eligibility(self.service, node)
+        } else {
+            eligibility_for(self.source, node)
         }
     }
 

@@ -161,9 +161,10 @@ pub fn release(
     }
     let released = choose(tx, name, slot, &tasks)?;
     for record in &released {
-        match service.is_none() && to.is_none() {
-            true => skep_resources::delete::<StickySlot>(tx, &records::key(name, record.slot))?,
-            false => records::set(tx, &record.service_name, record.slot, to)?,
+        if service.is_none() && to.is_none() {
+            skep_resources::delete::<StickySlot>(tx, &records::key(name, record.slot))?
+        } else {
+            records::set(tx, &record.service_name, record.slot, to)?
         }
         let unassigned =
             tasks.iter().filter(|task| task.slot == record.slot && task.node_id.is_empty());

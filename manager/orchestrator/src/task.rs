@@ -79,9 +79,10 @@ pub fn new_task(
 
 /// Where a task of the service belongs.
 pub fn slot_of(service: &Service, task: &Task) -> Option<Slot> {
-    match is_global(service) {
-        true => task.node_id.parse().ok().map(Slot::Node),
-        false => Some(Slot::Number(task.slot)),
+    if is_global(service) {
+        task.node_id.parse().ok().map(Slot::Node)
+    } else {
+        Some(Slot::Number(task.slot))
     }
 }
 

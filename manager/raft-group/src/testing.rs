@@ -118,9 +118,10 @@ impl RaftGroup for TestGroup {
     }
 
     fn check_removal(&self, _: u64) -> Result<(), RaftGroupError> {
-        match self.state.lock().removable {
-            true => Ok(()),
-            false => Err(RaftGroupError::QuorumLoss { reachable: 1, remaining: 2, needed: 2 }),
+        if self.state.lock().removable {
+            Ok(())
+        } else {
+            Err(RaftGroupError::QuorumLoss { reachable: 1, remaining: 2, needed: 2 })
         }
     }
 

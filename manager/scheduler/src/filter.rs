@@ -138,9 +138,12 @@ pub fn first_failure(
     of_service: u32,
     static_failure: FilterVerdict,
 ) -> FilterVerdict {
-    Filter::ALL.into_iter().find(|filter| match filter.is_static() {
-        true => static_failure == Some(*filter),
-        false => !filter.passes(requirements, node, of_service),
+    Filter::ALL.into_iter().find(|filter| {
+        if filter.is_static() {
+            static_failure == Some(*filter)
+        } else {
+            !filter.passes(requirements, node, of_service)
+        }
     })
 }
 

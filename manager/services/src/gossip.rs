@@ -72,10 +72,7 @@ pub async fn run(
                     let listener = Listener::bind((own, GOSSIP_PORT).into()).await.ok();
                     serving = listener.map(|l| relay::serve(l, store.clone()).boxed());
                 }
-                let port = match serving.is_some() {
-                    true => GossipPort::Manager,
-                    false => GossipPort::Other,
-                };
+                let port = if serving.is_some() { GossipPort::Manager } else { GossipPort::Other };
                 GossipPortHolder { port, engine: String::new() }
             }
         };

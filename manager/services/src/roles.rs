@@ -94,7 +94,9 @@ impl RoleManager {
             let Event::Node(change) = event else { continue };
             match &change.new {
                 Some(node) => self.pending.extend(differing(node)),
-                None => drop(self.pending.remove(&change.id.into())),
+                None => {
+                    self.pending.remove(&change.id.into());
+                }
             }
         }
     }

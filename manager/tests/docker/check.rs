@@ -102,9 +102,10 @@ async fn problems_are_found_and_fixed_without_replacing_a_container() {
     docker(first, &["node", "demote", second.name()]).unwrap();
     wait::until("the engine to be a worker", ENGINE_LIMIT, async || {
         let info = swarm_info(second);
-        match info["ControlAvailable"] == false && info["LocalNodeState"] == "active" {
-            true => Ok(()),
-            false => Err(info.to_string()),
+        if info["ControlAvailable"] == false && info["LocalNodeState"] == "active" {
+            Ok(())
+        } else {
+            Err(info.to_string())
         }
     })
     .await

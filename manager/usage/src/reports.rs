@@ -91,12 +91,9 @@ impl Samples {
 
 /// Why a node has no link to this manager, and what to do.
 pub fn why_unlinked(node: &Node) -> &'static str {
-    match partner_id(node).is_some() || is_ours(node.description.as_ref()) {
-        true => {
-            "skepd there is not connected to this manager; check that it runs, is up to date, and can reach this manager"
-        }
-        false => {
-            "there is no skepd beside the engine; install it, and run the command from 'skep swarm join-token worker' there"
-        }
+    if partner_id(node).is_some() || is_ours(node.description.as_ref()) {
+        "skepd there is not connected to this manager; check that it runs, is up to date, and can reach this manager"
+    } else {
+        "there is no skepd beside the engine; install it, and run the command from 'skep swarm join-token worker' there"
     }
 }

@@ -109,10 +109,12 @@ pub fn read(input: &mut impl Read, passphrase: Option<&Passphrase>) -> Result<Ke
         _ => {}
     }
     let (key, expected) = derived(passphrase, salt, iterations.ok_or_else(damaged)?);
-    match expected == check {
-        true => Ok(key),
-        false if sealed => Err(BackupError::WrongPassphrase),
-        false => Err(damaged()),
+    if expected == check {
+        Ok(key)
+    } else if sealed {
+        Err(BackupError::WrongPassphrase)
+    } else {
+        Err(damaged())
     }
 }
 

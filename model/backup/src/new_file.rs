@@ -59,10 +59,7 @@ impl NewFile {
         self.file.as_file_mut().rewind().map_err(failure)?;
         let facts = Reader::open(self.file.as_file(), passphrase)?.verify()?;
         let NewFile { file, path, replace } = self;
-        let placed = match replace {
-            true => file.persist(&path),
-            false => file.persist_noclobber(&path),
-        };
+        let placed = if replace { file.persist(&path) } else { file.persist_noclobber(&path) };
         placed.map_err(|error| match error.error.kind() {
             io::ErrorKind::AlreadyExists => BackupError::Exists,
             _ => BackupError::io(format!("rename a file to {}", path.display()))(error.error),

@@ -32,9 +32,10 @@ const CRONJOB_REPLICAS_MAX: u64 = 100_000;
 /// Whether runs start on a schedule, and not when the service is created or updated.
 pub fn is_scheduled(service: &Service) -> bool {
     service.job_status.is_some()
-        && match is_job(service) {
-            true => labels::has(service, labels::CRON),
-            false => service.spec.as_ref().is_some_and(is_cronjob),
+        && if is_job(service) {
+            labels::has(service, labels::CRON)
+        } else {
+            service.spec.as_ref().is_some_and(is_cronjob)
         }
 }
 

@@ -195,9 +195,10 @@ impl Core {
                 Ok(()) => {
                     let raft_id = self.unused_raft_id();
                     let member = Member { raft_id, node_id, addr };
-                    let addition = match learns {
-                        true => ConfChange::AddLearner(member),
-                        false => ConfChange::Add(member),
+                    let addition = if learns {
+                        ConfChange::AddLearner(member)
+                    } else {
+                        ConfChange::Add(member)
                     };
                     self.propose_change(change, addition, raft_id);
                 }

@@ -115,9 +115,10 @@ fn start_alone(
         }
     };
     let own = Member { raft_id, node_id: identity.node_id.clone(), addr };
-    let stated = match members.is_voter(raft_id) {
-        true => ConfChange::Update(own.clone()),
-        false => ConfChange::Add(own.clone()),
+    let stated = if members.is_voter(raft_id) {
+        ConfChange::Update(own.clone())
+    } else {
+        ConfChange::Add(own.clone())
     };
     let others = members.members().map(|member| member.raft_id).filter(|other| *other != raft_id);
     // Voters in the snapshot's configuration that its membership lacks (they were added right after it).

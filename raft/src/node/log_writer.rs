@@ -155,9 +155,10 @@ fn perform(store: &mut impl LogStore, work: LogTask) -> Result<LogEvent, Storage
         LogTask::Append { number, batch } => return append(store, &Merged { number, batch }),
         LogTask::SaveSnapshot(staged) => {
             let meta = staged.meta.clone();
-            match store.save_snapshot(staged)? {
-                true => LogEvent::SnapshotSaved { meta, sizes: store.sizes() },
-                false => LogEvent::SnapshotDropped,
+            if store.save_snapshot(staged)? {
+                LogEvent::SnapshotSaved { meta, sizes: store.sizes() }
+            } else {
+                LogEvent::SnapshotDropped
             }
         }
         LogTask::ReadSnapshot(envelope) => {

@@ -203,14 +203,13 @@ impl<P: Program> World<P> {
                 let node_id = node_id(place, incarnation);
                 let joiner = place as u32 + incarnation;
                 let learns = P::stores_learners() && !joiner.is_multiple_of(VOTERS_ONE_IN);
-                self.ask(
-                    leader,
-                    Asked::Join { place, incarnation },
-                    |core, request| match learns {
-                        true => core.join_as_learner(request, node_id, addr),
-                        false => core.join(request, node_id, addr),
-                    },
-                );
+                self.ask(leader, Asked::Join { place, incarnation }, |core, request| {
+                    if learns {
+                        core.join_as_learner(request, node_id, addr)
+                    } else {
+                        core.join(request, node_id, addr)
+                    }
+                });
             }
             Order::Remove(raft_id) => {
                 self.ask(leader, Asked::Remove(raft_id), |core, request| {

@@ -71,20 +71,20 @@ impl<P: Program> World<P> {
             }
             Some(Work::SaveSnapshot(staged)) => {
                 let meta = staged.meta.clone();
-                match member.log.save_snapshot(staged)? {
-                    true => {
-                        let bytes = member.log.sizes().snapshot_bytes;
-                        member.core.snapshot_saved(meta, bytes);
-                    }
-                    false => member.core.snapshot_failed(),
+                if member.log.save_snapshot(staged)? {
+                    let bytes = member.log.sizes().snapshot_bytes;
+                    member.core.snapshot_saved(meta, bytes);
+                } else {
+                    member.core.snapshot_failed()
                 }
             }
             Some(Work::Compact(through)) => member.log.compact(through)?,
             Some(Work::ReadSnapshot { to, mut message }) => match member.log.read_snapshot()? {
                 Some(snapshot) => {
-                    match self.places[place].etcd_snapshots {
-                        true => attach_as_etcd(&mut message, snapshot),
-                        false => wire::attach_snapshot(&mut message, snapshot),
+                    if self.places[place].etcd_snapshots {
+                        attach_as_etcd(&mut message, snapshot)
+                    } else {
+                        wire::attach_snapshot(&mut message, snapshot)
                     }
                     let extra_ms = self.rng.random_range(SNAPSHOT_MS);
                     self.send(place, life, &to.addr, *message, extra_ms);

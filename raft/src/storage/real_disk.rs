@@ -116,9 +116,10 @@ struct RealFile(File);
 
 /// Refuses what can be opened and is no file, such as a device or a named pipe.
 fn plain(file: File) -> io::Result<Box<dyn DiskFile>> {
-    match file.metadata()?.is_file() {
-        true => Ok(Box::new(RealFile(file))),
-        false => Err(io::Error::new(io::ErrorKind::InvalidInput, "it is not a regular file")),
+    if file.metadata()?.is_file() {
+        Ok(Box::new(RealFile(file)))
+    } else {
+        Err(io::Error::new(io::ErrorKind::InvalidInput, "it is not a regular file"))
     }
 }
 

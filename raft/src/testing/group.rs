@@ -322,9 +322,10 @@ impl Member {
         let mut sent = output.send;
         for mut envelope in output.send_snapshot {
             let snapshot = self.store.read_snapshot().unwrap().expect("there is a snapshot");
-            match self.old_voters {
-                true => attach_as_etcd(&mut envelope.message, snapshot),
-                false => wire::attach_snapshot(&mut envelope.message, snapshot),
+            if self.old_voters {
+                attach_as_etcd(&mut envelope.message, snapshot)
+            } else {
+                wire::attach_snapshot(&mut envelope.message, snapshot)
             }
             sent.push(envelope);
         }
@@ -382,7 +383,9 @@ impl Member {
                 let outcome = if unhealthy.contains(&addr) { Err(error()) } else { Ok(()) };
                 self.core.probed(request, outcome);
             }
-            Event::Answer(request, answer) => drop(self.answers.insert(request.0, answer)),
+            Event::Answer(request, answer) => {
+                self.answers.insert(request.0, answer);
+            }
             Event::Ended(reason) => self.ended = Some(reason),
             Event::EpochEnded(_) | Event::Members(_) => {}
         }

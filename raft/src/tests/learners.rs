@@ -12,9 +12,12 @@ const ADDR: &str = "10.0.0.9:2377";
 
 fn join(group: &mut Group, learns: bool) -> Joined {
     let leader = group.leader();
-    let answer = group.ask(leader, |core, request| match learns {
-        true => core.join_as_learner(request, "new".to_owned(), ADDR.to_owned()),
-        false => core.join(request, "new".to_owned(), ADDR.to_owned()),
+    let answer = group.ask(leader, |core, request| {
+        if learns {
+            core.join_as_learner(request, "new".to_owned(), ADDR.to_owned())
+        } else {
+            core.join(request, "new".to_owned(), ADDR.to_owned())
+        }
     });
     let Answer::Join(Ok(joined)) = answer else { panic!("{answer:?}") };
     joined

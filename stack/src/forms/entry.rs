@@ -30,9 +30,10 @@ impl<'t> Entry<'t> {
     /// An error with the location and path of this value.
     pub fn refuse(&self, cause: impl Display) -> Error {
         let path = &self.path;
-        match path.is_empty() {
-            true => Error::at(self.location(), cause.to_string()),
-            false => Error::at(self.location(), format!("{path}: {cause}")),
+        if path.is_empty() {
+            Error::at(self.location(), cause.to_string())
+        } else {
+            Error::at(self.location(), format!("{path}: {cause}"))
         }
     }
 

@@ -141,11 +141,10 @@ fn long(stack: &Stack, entry: &Entry) -> Result<Mount<'static>, Error> {
         "image" => Err(entry.refuse("image mounts are not supported in swarm mode: use a volume")),
         "cluster" => {
             let source = needed()?;
-            let name = match source.starts_with("group:") {
-                true => source,
-                false => {
-                    stack.name_of(&source, stack.find("volumes", &source, entry)?.as_ref())?.name
-                }
+            let name = if source.starts_with("group:") {
+                source
+            } else {
+                stack.name_of(&source, stack.find("volumes", &source, entry)?.as_ref())?.name
             };
             Ok(Mount { source: name.into(), ..mount })
         }

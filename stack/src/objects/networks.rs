@@ -39,9 +39,10 @@ fn of_service<'t>(service: &Entry<'t>) -> Result<Vec<(String, Entry<'t>)>, Error
 /// The network under `key`. The default network need not be declared.
 fn named(stack: &Stack, key: &str, user: &Entry) -> Result<Name, Error> {
     let is_declared = stack.root.get("networks").is_some_and(|all| all.node.get(key).is_some());
-    match key == DEFAULT && !is_declared {
-        true => stack.name_of(key, None),
-        false => stack.name_of(key, stack.find("networks", key, user)?.as_ref()),
+    if key == DEFAULT && !is_declared {
+        stack.name_of(key, None)
+    } else {
+        stack.name_of(key, stack.find("networks", key, user)?.as_ref())
     }
 }
 

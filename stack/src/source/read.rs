@@ -60,11 +60,10 @@ impl<'r> Reader<'r> {
         }
         let is_stdin = path.as_os_str() == "-";
         let name = if is_stdin { "standard input".to_owned() } else { path.display().to_string() };
-        let text = match is_stdin {
-            true => {
-                skep_input::read(io::stdin().lock()).and_then(|bytes| skep_input::decode(&bytes))
-            }
-            false => read_text(path),
+        let text = if is_stdin {
+            skep_input::read(io::stdin().lock()).and_then(|bytes| skep_input::decode(&bytes))
+        } else {
+            read_text(path)
         };
         let text = text.map_err(|error| Error::in_file(&name, error.to_string()))?;
         let file = Arc::new(File { name, folder: absolute(folder) });

@@ -114,12 +114,11 @@ fn write_word(out: &mut String, text: &str) {
         && text.chars().all(|c| is_safe(c) || c == ':')
         && !text.ends_with(':')
         && !WORDS.contains(&text.to_ascii_lowercase().as_str());
-    match is_word {
-        true => out.push_str(text),
+    if is_word {
+        out.push_str(text)
+    } else {
         // A JSON string is a valid YAML string.
-        false => {
-            let _ = write!(out, "{}", Json::from(text));
-        }
+        let _ = write!(out, "{}", Json::from(text));
     }
 }
 

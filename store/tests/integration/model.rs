@@ -259,9 +259,10 @@ fn make<T: Object>(tx: &mut Tx, edit: &Edit, of: fn(&Shape) -> T) -> Result<(), 
 /// Applies the edits that can be; fails if none can.
 fn run(tx: &mut Tx, edits: &[Edit]) -> Result<(), StoreError> {
     let results: Vec<_> = edits.iter().map(|e| with_kind!(e.kind, make(tx, e))).collect();
-    match results.iter().any(Result::is_ok) {
-        true => Ok(()),
-        false => results.into_iter().next().unwrap_or(Ok(())),
+    if results.iter().any(Result::is_ok) {
+        Ok(())
+    } else {
+        results.into_iter().next().unwrap_or(Ok(()))
     }
 }
 

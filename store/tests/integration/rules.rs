@@ -240,9 +240,10 @@ async fn the_proposals_of_a_batch_do_not_wait_for_each_other() {
     let results = batch.await;
     assert_eq!(results.len(), 3 * BATCH_CHANGES_MAX);
     for (n, result) in results.iter().enumerate() {
-        match n < BATCH_CHANGES_MAX {
-            true => assert_eq!(*result, Ok(())),
-            false => assert_eq!(*result, Err(UpdateError::Refused(Refusal::Busy))),
+        if n < BATCH_CHANGES_MAX {
+            assert_eq!(*result, Ok(()))
+        } else {
+            assert_eq!(*result, Err(UpdateError::Refused(Refusal::Busy)))
         }
     }
 }

@@ -142,9 +142,10 @@ impl Swarm {
         let wanted =
             swarmkit::GetServiceRequest { service_id: request.service_id, ..Default::default() };
         let service = self.get_service(wanted).await?.into_inner().service;
-        match service.as_ref().is_some_and(|service| service.spec == request.spec) {
-            true => Ok(Response::new(swarmkit::UpdateServiceResponse { service })),
-            false => Err(stale),
+        if service.as_ref().is_some_and(|service| service.spec == request.spec) {
+            Ok(Response::new(swarmkit::UpdateServiceResponse { service }))
+        } else {
+            Err(stale)
         }
     }
 }

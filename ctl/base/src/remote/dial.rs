@@ -141,11 +141,12 @@ async fn dial(addr: &str, tls: Arc<ClientConfig>) -> io::Result<TlsStream<TcpStr
     let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host).trim_matches(['[', ']']);
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     let stream = TlsConnector::from(tls).connect(name, tcp).await?;
-    match stream.get_ref().1.alpn_protocol() == Some(USER_ALPN) {
-        true => Ok(stream),
-        false => Err(io::Error::other(
+    if stream.get_ref().1.alpn_protocol() == Some(USER_ALPN) {
+        Ok(stream)
+    } else {
+        Err(io::Error::other(
             "it accepts no users; create one with 'skep user create' on a manager",
-        )),
+        ))
     }
 }
 

@@ -192,11 +192,12 @@ async fn confirmed_ca(managers: &Managers, limit: Duration) -> Result<CaDigest, 
         .map_err(|_| Failure::Incomplete { doing: "sign in".to_owned(), missing: "CA" })?;
     let question =
         format!("The manager's CA is {ca}.\nIs that what 'skep whoami' shows on a manager? [y/N] ");
-    match io::stdin().is_terminal() && input::confirmed(&question)? {
-        true => Ok(ca),
-        false => Err(Failure::Invalid(format!(
+    if io::stdin().is_terminal() && input::confirmed(&question)? {
+        Ok(ca)
+    } else {
+        Err(Failure::Invalid(format!(
             "the manager's CA is {ca}; if 'skep whoami' shows the same on a manager, give it with --ca"
-        ))),
+        )))
     }
 }
 
@@ -207,12 +208,11 @@ async fn returned(listener: TcpListener, attempt: Arc<Attempt>) -> Option<String
     let stopping = stop.clone();
     let answer = move |request: Request| {
         let query = request.uri().query().unwrap_or_default();
-        let response = match attempt.is_own(query) && sender.try_send(query.to_owned()).is_ok() {
-            true => {
-                stopping.cancel();
-                "Continue in the terminal.".into_response()
-            }
-            false => StatusCode::NOT_FOUND.into_response(),
+        let response = if attempt.is_own(query) && sender.try_send(query.to_owned()).is_ok() {
+            stopping.cancel();
+            "Continue in the terminal.".into_response()
+        } else {
+            StatusCode::NOT_FOUND.into_response()
         };
         std::future::ready(Ok::<_, Infallible>(response))
     };

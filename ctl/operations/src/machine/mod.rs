@@ -77,9 +77,10 @@ impl Machine {
         let is_stock = connection.is_some() && !skepd_listens;
         let has_engine = is_stock || self.docker_socket.exists();
         let limit = connection.map_or(ENGINE_TIMEOUT, Connection::timeout);
-        let engine = match has_engine {
-            true => engine::ask(&self.docker_socket, limit).await.map(Some),
-            false => Ok(None),
+        let engine = if has_engine {
+            engine::ask(&self.docker_socket, limit).await.map(Some)
+        } else {
+            Ok(None)
         };
         MachineState {
             docker_socket: self.docker_socket.clone(),

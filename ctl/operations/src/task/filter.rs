@@ -109,6 +109,6 @@ mod tests {
     fn states_are_known_by_their_words() {
         assert_eq!(state("running"), Ok(TaskState::Running));
         assert_eq!(state("Orphaned"), Ok(TaskState::Orphaned));
-        assert!(state("up").unwrap_err().starts_with("the states are new, pending"));
+        assert!(state("up").unwrap_err().to_string().starts_with("the states are new, pending"));
     }
 }

@@ -75,7 +75,9 @@ fn unpack_entries(archive: impl Read, into: &Path) -> io::Result<()> {
                     one_line(&entry.path()?.to_string_lossy())
                 );
             }
-            _ => drop(entry.unpack_in(into)?),
+            _ => {
+                entry.unpack_in(into)?;
+            }
         }
     }
     folders.into_iter().rev().try_for_each(|mut folder| folder.unpack_in(into).map(drop))

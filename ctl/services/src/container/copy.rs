@@ -221,9 +221,10 @@ impl Transfer {
         let (source, name) = (PathBuf::from(local), PathBuf::from(name));
         let packing = spawn_blocking(move || {
             let mut archive = BufWriter::with_capacity(CHUNK_BYTES, upload);
-            match source == Path::new("-") {
-                true => io::copy(&mut io::stdin(), &mut archive).and_then(|_| archive.flush())?,
-                false => archive::pack(&source, &name, &mut archive)?,
+            if source == Path::new("-") {
+                io::copy(&mut io::stdin(), &mut archive).and_then(|_| archive.flush())?
+            } else {
+                archive::pack(&source, &name, &mut archive)?
             }
             archive.get_ref().sender.blocking_send(Kind::End(true));
             io::Result::Ok(())

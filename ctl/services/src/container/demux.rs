@@ -62,11 +62,12 @@ impl<'p> Prefixed<'p> {
     /// Returns the remaining bytes as a line.
     pub fn rest(&mut self) -> Bytes {
         let line = std::mem::take(&mut self.line);
-        match line.is_empty() {
-            true => Bytes::new(),
-            false => [self.prefix.as_bytes(), line.strip_suffix(b"\n").unwrap_or(&line), b"\n"]
+        if line.is_empty() {
+            Bytes::new()
+        } else {
+            [self.prefix.as_bytes(), line.strip_suffix(b"\n").unwrap_or(&line), b"\n"]
                 .concat()
-                .into(),
+                .into()
         }
     }
 }

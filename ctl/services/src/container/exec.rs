@@ -124,9 +124,12 @@ impl Exec {
                     .into(),
             ));
         }
-        let with_value = |entry: &String| match entry.contains('=') {
-            true => Some(entry.clone()),
-            false => Some(format!("{entry}={}", std::env::var(entry).ok()?)),
+        let with_value = |entry: &String| {
+            if entry.contains('=') {
+                Some(entry.clone())
+            } else {
+                Some(format!("{entry}={}", std::env::var(entry).ok()?))
+            }
         };
         Ok(ExecOptions {
             command: command.to_vec(),

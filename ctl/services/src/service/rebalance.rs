@@ -57,9 +57,10 @@ impl Rebalance {
         let planned = self.plan(&session, &service_ids, self.dry_run).await?;
         planned.notes.iter().for_each(|note| eprintln!("Note: {}", one_line(note)));
         if planned.moves_total == 0 {
-            return session.output.line(match planned.notes.is_empty() {
-                true => "tasks are spread evenly; none has to move",
-                false => "no other task has to move",
+            return session.output.line(if planned.notes.is_empty() {
+                "tasks are spread evenly; none has to move"
+            } else {
+                "no other task has to move"
             });
         }
         let rows: Vec<Value> = planned.moves.iter().map(row).collect();

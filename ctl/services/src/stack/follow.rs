@@ -136,11 +136,12 @@ pub async fn follow(
         .filter(|service| !service.has_converged && !service.summary.is_empty());
     let pending = listed(pending.map(describe).collect(), "; ");
     let stack = one_line(stack);
-    let next = match follower.runs_here() {
-        true => format!(
+    let next = if follower.runs_here() {
+        format!(
             "deployment {number} pauses, because the leader does not run deployments: 'skep stack status --follow {stack}' continues it"
-        ),
-        false => format!("deployment {number} continues: see 'skep stack status {stack}'"),
+        )
+    } else {
+        format!("deployment {number} continues: see 'skep stack status {stack}'")
     };
     let separator = if pending.is_empty() { "" } else { ": " };
     Err(Failure::Rollout(format!(

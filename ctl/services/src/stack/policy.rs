@@ -55,17 +55,18 @@ impl Disallow {
 /// Prints the exceptions that the stack has afterwards.
 async fn update(mut session: Session, request: UpdatePolicyRequest) -> Result<(), Failure> {
     let connection = &session.connection;
-    let policy = match request.add.is_empty() && request.remove.is_empty() {
-        true => connection
+    let policy = if request.add.is_empty() && request.remove.is_empty() {
+        connection
             .users()
             .get_policy(connection.request(GetPolicyRequest { stack: request.stack }))
             .await
-            .map_err(Failure::call("read the exceptions")),
-        false => connection
+            .map_err(Failure::call("read the exceptions"))
+    } else {
+        connection
             .users()
             .update_policy(connection.request(request))
             .await
-            .map_err(Failure::call("change the exceptions")),
+            .map_err(Failure::call("change the exceptions"))
     };
     policy?.into_inner().exceptions.iter().try_for_each(|exception| session.output.line(exception))
 }

@@ -129,9 +129,10 @@ fn show_payload(session: &mut Session, change: &PayloadChange) -> Result<(), Fai
     };
     let fields = |payload: &PayloadSummary| payload_fields(payload, change.is_secret);
     let found = differences(&change.old.as_ref().map_or_else(|| json!({}), fields), &fields(new));
-    let name = match new.name == change.file_name || change.action() == ChangeAction::Update {
-        true => new.name.clone(),
-        false => format!("{}: new content, as {}", change.file_name, new.name),
+    let name = if new.name == change.file_name || change.action() == ChangeAction::Update {
+        new.name.clone()
+    } else {
+        format!("{}: new content, as {}", change.file_name, new.name)
     };
     block(session, change.action(), noun(change), &name, &found)
 }

@@ -39,9 +39,10 @@ impl Inspection {
             }
         }
         let ids = || found.iter().map(|network| network.id.clone()).collect();
-        let usages = match found.is_empty() {
-            true => None,
-            false => usage::of(&session.connection, ids(), self.verbose).await?,
+        let usages = if found.is_empty() {
+            None
+        } else {
+            usage::of(&session.connection, ids(), self.verbose).await?
         };
         let usage = |network: &Network| usages.as_ref().and_then(|all| all.get(&network.id));
         if self.pretty {
@@ -53,9 +54,10 @@ impl Inspection {
                 lines.iter().try_for_each(|line| session.output.line(line))?;
             }
         } else {
-            let statuses = match found.is_empty() {
-                true => BTreeMap::new(),
-                false => status::of(&session.connection, ids()).await?,
+            let statuses = if found.is_empty() {
+                BTreeMap::new()
+            } else {
+                status::of(&session.connection, ids()).await?
             };
             let value = |network: &Network| {
                 let mut value = network.inspected();

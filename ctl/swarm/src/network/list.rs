@@ -92,11 +92,19 @@ fn local_filters(filters: &[String]) -> Result<(LocalFilters, Vec<String>), Fail
                 own.scopes.push(scope.to_owned());
             }
             Some(("scope", _)) => return Err(one_of("scope=swarm, scope=global or scope=local")),
-            Some(("type", "builtin")) => drop(own.builtin.insert(true)),
-            Some(("type", "custom")) => drop(own.builtin.insert(false)),
+            Some(("type", "builtin")) => {
+                own.builtin.insert(true);
+            }
+            Some(("type", "custom")) => {
+                own.builtin.insert(false);
+            }
             Some(("type", _)) => return Err(one_of("type=custom or type=builtin")),
-            Some(("dangling", "true" | "1")) => drop(own.dangling.insert(true)),
-            Some(("dangling", "false" | "0")) => drop(own.dangling.insert(false)),
+            Some(("dangling", "true" | "1")) => {
+                own.dangling.insert(true);
+            }
+            Some(("dangling", "false" | "0")) => {
+                own.dangling.insert(false);
+            }
             Some(("dangling", _)) => return Err(one_of("dangling=true or dangling=false")),
             _ => others.push(filter.clone()),
         }

@@ -39,9 +39,10 @@ impl Contents {
         let mut left_out = 0;
         for line in lines {
             let line = line.to_string();
-            match text.len() + line.len() < FILE_BYTES_MAX {
-                true => text.extend([line.as_str(), "\n"]),
-                false => left_out += 1,
+            if text.len() + line.len() < FILE_BYTES_MAX {
+                text.extend([line.as_str(), "\n"])
+            } else {
+                left_out += 1
             }
         }
         let about = match left_out {

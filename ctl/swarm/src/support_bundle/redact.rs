@@ -91,9 +91,10 @@ impl Redactor {
         let shown = SHOWN.iter().find(|(of, _)| *of == name).map_or(&[][..], |(_, fields)| *fields);
         for (field, value) in message.fields_mut() {
             let is_shown = shown.contains(&field.name()) || with_labels && field.name() == "labels";
-            match is_environment(&field) {
-                true => self.environment(value),
-                false => self.value(value, is_shown, with_labels),
+            if is_environment(&field) {
+                self.environment(value)
+            } else {
+                self.value(value, is_shown, with_labels)
             }
         }
     }
@@ -122,9 +123,10 @@ impl Redactor {
         if text.is_empty() {
             return;
         }
-        match is_shown {
-            true => self.shown.insert(text.clone()),
-            false => self.removed.insert(std::mem::replace(text, REMOVED.to_owned())),
+        if is_shown {
+            self.shown.insert(text.clone())
+        } else {
+            self.removed.insert(std::mem::replace(text, REMOVED.to_owned()))
         };
     }
 

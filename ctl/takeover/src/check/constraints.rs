@@ -24,18 +24,19 @@ pub fn managers_only(inventory: &Inventory) -> Vec<Finding> {
     if services.is_empty() || inventory.unpaired_managers().next().is_none() {
         return Vec::new();
     }
-    let (severity, effect, advice) = match inventory.is_dedicated {
-        true => (
+    let (severity, effect, advice) = if inventory.is_dedicated {
+        (
             Severity::Problem,
             "would stop, because today's managers become workers",
             "Label the managers, then constrain the services to the label. In this order no container is replaced.",
-        ),
-        false => (
+        )
+    } else {
+        (
             Severity::Note,
             "will need skepd on the machines of today's managers",
             "Install the package on each; the takeover waits for that. Only to run the Skep managers elsewhere, replace \
              the role by a label first.",
-        ),
+        )
     };
     let count = counted(services.len(), "service");
     let what = format!("{count} constrained to managers {effect}: {}", names(&services));

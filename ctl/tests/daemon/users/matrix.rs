@@ -141,9 +141,12 @@ async fn callers(world: &World) -> Vec<Caller> {
 fn request(descriptor: MessageDescriptor, objects: &Objects) -> DynamicMessage {
     let mut message = DynamicMessage::new(descriptor.clone());
     for field in descriptor.fields() {
-        let text = |text: &str| match field.is_list() {
-            true => Value::List(vec![Value::String(text.to_owned())]),
-            false => Value::String(text.to_owned()),
+        let text = |text: &str| {
+            if field.is_list() {
+                Value::List(vec![Value::String(text.to_owned())])
+            } else {
+                Value::String(text.to_owned())
+            }
         };
         let is_taken = field
             .containing_oneof()

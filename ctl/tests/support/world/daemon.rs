@@ -89,9 +89,10 @@ pub fn leave(world: &mut World, request: LeaveRequest) -> Result<LeaveResponse, 
         world.status = World::in_state(DaemonState::Inactive).status;
         return Ok(LeaveResponse {});
     }
-    match request.force {
-        true => Ok(LeaveResponse {}),
-        false => Err(Status::failed_precondition("this is the last manager; use --force")),
+    if request.force {
+        Ok(LeaveResponse {})
+    } else {
+        Err(Status::failed_precondition("this is the last manager; use --force"))
     }
 }
 

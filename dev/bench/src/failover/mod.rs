@@ -135,10 +135,11 @@ impl Failover {
         victims.repair(leader, new, self.fault()).await?;
         let history = writers.stop().await?;
 
-        let pause = match self.graceful {
+        let pause = if self.graceful {
             // A leader accepts writes until it has transferred leadership, so the pause does not start with the signal.
-            true => history.longest_pause_from(gone_at),
-            false => history.first_acknowledged_after(gone_at),
+            history.longest_pause_from(gone_at)
+        } else {
+            history.first_acknowledged_after(gone_at)
         };
         let pause = pause.context("no write was acknowledged after the leader failed")?;
         let audit = audit(&managers[new], &prefix, &history).await?;

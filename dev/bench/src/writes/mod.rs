@@ -125,9 +125,10 @@ impl Writes {
             let beside = |socket: &PathBuf| {
                 Server::Http(HttpApi::Docker(socket.with_file_name("docker.sock")))
             };
-            servers.push(match self.http {
-                true => target.sockets.iter().map(beside).collect(),
-                false => opened.into_iter().map(Server::Control).collect(),
+            servers.push(if self.http {
+                target.sockets.iter().map(beside).collect()
+            } else {
+                opened.into_iter().map(Server::Control).collect()
             });
         }
         if let Some(count) = self.nomad_cluster {

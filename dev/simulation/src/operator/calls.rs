@@ -126,10 +126,18 @@ impl Request {
         let mut control = ControlClient::new(channel.clone());
         let mut workloads = WorkloadsClient::new(channel.clone());
         match self {
-            Request::Promote(request) => drop(workloads.promote_canaries(request).await?),
-            Request::Abort(request) => drop(workloads.abort_canaries(request).await?),
-            Request::RestoreRevision(request) => drop(workloads.restore_revision(request).await?),
-            Request::StartRun(request) => drop(workloads.start_run(request).await?),
+            Request::Promote(request) => {
+                workloads.promote_canaries(request).await?;
+            }
+            Request::Abort(request) => {
+                workloads.abort_canaries(request).await?;
+            }
+            Request::RestoreRevision(request) => {
+                workloads.restore_revision(request).await?;
+            }
+            Request::StartRun(request) => {
+                workloads.start_run(request).await?;
+            }
             Request::Release(request) => {
                 ledger
                     .lock()
@@ -167,17 +175,23 @@ impl Request {
                     .services
                     .extend(created.into_inner().service.map(|service| service.id));
             }
-            Request::UpdateService(request) => drop(control.update_service(*request).await?),
+            Request::UpdateService(request) => {
+                control.update_service(*request).await?;
+            }
             Request::RemoveService(id) => {
                 ledger.lock().unwanted_services.insert(id.clone());
                 control.remove_service(RemoveServiceRequest { service_id: id.clone() }).await?;
                 ledger.lock().removed_services.insert(id);
             }
-            Request::UpdateNode(request) => drop(control.update_node(request).await?),
+            Request::UpdateNode(request) => {
+                control.update_node(request).await?;
+            }
             Request::RemoveNode(node_id) => {
                 control.remove_node(RemoveNodeRequest { node_id, force: true }).await?;
             }
-            Request::Drain(request) => drop(MovesClient::new(channel).drain(request).await?),
+            Request::Drain(request) => {
+                MovesClient::new(channel).drain(request).await?;
+            }
             Request::Rebalance => {
                 MovesClient::new(channel).rebalance(RebalanceRequest::default()).await?;
             }

@@ -109,12 +109,10 @@ impl World {
         let daemons = plan.managers + plan.spare_daemons;
         let load = plan.is_autoscaled.then(load::Load::default);
         let machine = |id| {
-            let (name, program) = match id < daemons {
-                true => (format!("daemon-{}", id + 1), Program::Daemon(None)),
-                false => (
-                    format!("worker-{}", id + 1),
-                    Program::Worker(WorkerProcess::new(load.clone())),
-                ),
+            let (name, program) = if id < daemons {
+                (format!("daemon-{}", id + 1), Program::Daemon(None))
+            } else {
+                (format!("worker-{}", id + 1), Program::Worker(WorkerProcess::new(load.clone())))
             };
             let rng = plan.rng(&name);
             Machine {

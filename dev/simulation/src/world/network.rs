@@ -205,10 +205,7 @@ impl Network {
     pub fn close(&mut self, id: SocketId) {
         let socket = self.socket(id);
         socket.is_closed = true;
-        match socket.is_connected {
-            true => self.send(id, Segment::End),
-            false => socket.outbox.clear(),
-        }
+        if socket.is_connected { self.send(id, Segment::End) } else { socket.outbox.clear() }
     }
 
     pub fn listen(&mut self, listener: &ListenerId) -> io::Result<()> {

@@ -188,9 +188,12 @@ impl Skepd {
         limit: Duration,
         probe: impl AsyncFn(&Skepd) -> Result<T, E>,
     ) -> Result<T, SkepdError> {
-        let found = wait::until(what, limit, async || match self.has_ended() {
-            true => Ok(None),
-            false => probe(self).await.map(Some).map_err(|e| e.to_string()),
+        let found = wait::until(what, limit, async || {
+            if self.has_ended() {
+                Ok(None)
+            } else {
+                probe(self).await.map(Some).map_err(|e| e.to_string())
+            }
         });
         match found.await {
             Ok(Some(value)) => Ok(value),

@@ -52,9 +52,10 @@ async fn forward(client: TcpStream, target: SocketAddr, proxied: Arc<Mutex<Vec<S
     while !head.ends_with("\r\n\r\n") && client.read_line(&mut head).await.unwrap() > 0 {}
     proxied.lock().await.extend(head.lines().next().map(str::to_owned));
     let mut server = TcpStream::connect(target).await.unwrap();
-    match head.starts_with("CONNECT") {
-        true => client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap(),
-        false => server.write_all(head.as_bytes()).await.unwrap(),
+    if head.starts_with("CONNECT") {
+        client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap()
+    } else {
+        server.write_all(head.as_bytes()).await.unwrap()
     }
     // Failed handshakes reset the connection.
     let _ = copy_bidirectional(&mut client, &mut server).await;

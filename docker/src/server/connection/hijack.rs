@@ -94,10 +94,11 @@ async fn copy_frames(
 }
 
 fn encode(head: &Parts) -> Vec<u8> {
-    let mut bytes = match head.status.is_informational() {
+    let mut bytes = if head.status.is_informational() {
         // Some clients match on Docker's reason phrase.
-        true => b"HTTP/1.1 101 UPGRADED\r\n".to_vec(),
-        false => format!("HTTP/1.1 {}\r\n", head.status).into_bytes(),
+        b"HTTP/1.1 101 UPGRADED\r\n".to_vec()
+    } else {
+        format!("HTTP/1.1 {}\r\n", head.status).into_bytes()
     };
     // The router adds the length of the empty body, which would hide the stream from clients.
     for (name, value) in head.headers.iter().filter(|(name, _)| *name != CONTENT_LENGTH) {

@@ -31,9 +31,10 @@ pub async fn serve(
     let accepted = shutdown.run_until_cancelled(timeout(HEAD_TIMEOUT, ClientStream::accept(io)));
     let Some(stream) = accepted.await else { return Ok(()) };
     let stream = stream??;
-    match stream.is_http2() {
-        true => serve_http2(server, stream, shutdown).await?,
-        false => serve_http1(server, stream, shutdown).await?,
+    if stream.is_http2() {
+        serve_http2(server, stream, shutdown).await?
+    } else {
+        serve_http1(server, stream, shutdown).await?
     }
     Ok(())
 }

@@ -37,9 +37,10 @@ impl SwarmEvents {
         let opened = SystemTime::now();
         let backend = backend.stale();
         let manager = manager_run(&backend);
-        let stream = match state::swarm(&backend).await.is_ok() {
-            true => Some(EventStream::open(&backend, query.clone()).await?),
-            false => None,
+        let stream = if state::swarm(&backend).await.is_ok() {
+            Some(EventStream::open(&backend, query.clone()).await?)
+        } else {
+            None
         };
         let query = Query { since: query.since.or(Some(opened.into())), ..query };
         Ok(SwarmEvents { backend, query, manager, stream })

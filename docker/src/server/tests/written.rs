@@ -80,9 +80,10 @@ fn write_carelessly(rng: &mut StdRng, value: &Value, text: &mut String) {
                 }
                 let name = if rng.random() { name.to_lowercase() } else { name.clone() };
                 write!(text, ", {}: ", Value::from(&*name)).unwrap();
-                match MAPS.iter().any(|map| map.eq_ignore_ascii_case(&name)) {
-                    true => text.push_str(&value.to_string()),
-                    false => write_carelessly(rng, value, text),
+                if MAPS.iter().any(|map| map.eq_ignore_ascii_case(&name)) {
+                    text.push_str(&value.to_string())
+                } else {
+                    write_carelessly(rng, value, text)
                 }
             }
             text.push('}');

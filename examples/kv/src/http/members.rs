@@ -83,9 +83,10 @@ pub async fn remove(
     State(member): State<Member>,
     Path(id): Path<String>,
 ) -> Result<Json<Done>, HttpError> {
-    match member.expel(id.clone()).await? {
-        true => Ok(Json(Done { id })),
-        false => Err(HttpError::new(StatusCode::NOT_FOUND, format!("{id} is not a member"))),
+    if member.expel(id.clone()).await? {
+        Ok(Json(Done { id }))
+    } else {
+        Err(HttpError::new(StatusCode::NOT_FOUND, format!("{id} is not a member")))
     }
 }
 

@@ -90,9 +90,10 @@ async fn fetch(
     blocks: bool,
 ) -> bool {
     for addr in connections.others() {
-        let outcome = match blocks {
-            true => pull_blocks(shared, connections, &addr, from, through).await,
-            false => pull_headers(shared, connections, &addr, from, through).await,
+        let outcome = if blocks {
+            pull_blocks(shared, connections, &addr, from, through).await
+        } else {
+            pull_headers(shared, connections, &addr, from, through).await
         };
         match outcome {
             Ok(()) => return true,

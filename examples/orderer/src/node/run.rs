@@ -134,11 +134,12 @@ impl Owner for Admission {
         let admits = |orderer: &Orderer<Waiter>| {
             orderer.state().configuration().is_some_and(|c| c.admits(name, addr))
         };
-        match self.0.read(admits) {
-            true => Ok(()),
-            false => Err(NotAdmitted(format!(
+        if self.0.read(admits) {
+            Ok(())
+        } else {
+            Err(NotAdmitted(format!(
                 "orderer {name} at {addr} is not in the chain's configuration; run: orderer member add {name} {addr}"
-            ))),
+            )))
         }
     }
 

@@ -48,9 +48,10 @@ impl OrdererContext<Token> for NodeContext {
     fn changed(&self) {}
 
     fn await_ledger(&self, number: u64) -> Result<(), SnapshotError> {
-        match self.ledger.lock().reader().height() > number {
-            true => Ok(()),
-            false => Err(SnapshotError::new("the ledger is behind")),
+        if self.ledger.lock().reader().height() > number {
+            Ok(())
+        } else {
+            Err(SnapshotError::new("the ledger is behind"))
         }
     }
 }

@@ -59,7 +59,9 @@ impl Submitter {
         let number = *number;
         self.under_way.remove(&number);
         match outcome {
-            Outcome::Ordered { block, .. } => drop(self.acknowledged.insert(number, *block)),
+            Outcome::Ordered { block, .. } => {
+                self.acknowledged.insert(number, *block);
+            }
             Outcome::Unknown if self.bug == Some(Bug::BelieveUnknown) => {
                 self.acknowledged.insert(number, 1);
             }

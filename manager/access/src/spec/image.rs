@@ -75,14 +75,15 @@ impl Checker<'_> {
             .tables
             .all::<Service>()
             .filter(|service| stack_of(&***service) != Some(self.stack));
-        match others
+        if others
             .any(|service| service.spec.as_ref().and_then(container_of).is_some_and(is_private))
         {
-            true => self.needs(
+            self.needs(
                 exception,
                 &format!("image {shown}, which another stack pulls with credentials,"),
-            ),
-            false => Ok(()),
+            )
+        } else {
+            Ok(())
         }
     }
 }

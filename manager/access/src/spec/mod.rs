@@ -204,12 +204,13 @@ impl<'c> Checker<'c> {
         }
         let (kind, stack) = (T::KIND, bare(self.stack));
         let why = format!("a {kind} outside of stack {stack} is not allowed");
-        match self.shows_names {
-            true => self.lacks(why, Exception::Shared(kind, name_of(&**object).to_owned())),
-            false => self.lacks(
+        if self.shows_names {
+            self.lacks(why, Exception::Shared(kind, name_of(&**object).to_owned()))
+        } else {
+            self.lacks(
                 format!("{why} without the exception {kind}={ANY_NAME}"),
                 Exception::Shared(kind, ANY_NAME.to_owned()),
-            ),
+            )
         }
     }
 
@@ -262,13 +263,14 @@ impl<'c> Checker<'c> {
         let words = missing.iter().map(|missing| missing.exception.to_string());
         let words: Vec<String> =
             words.filter(|word| is_plain(word) && word.parse::<Exception>().is_ok()).collect();
-        match is_plain(self.stack) && !words.is_empty() {
-            true => format!(
+        if is_plain(self.stack) && !words.is_empty() {
+            format!(
                 "; an administrator can run 'skep stack allow {} {}'",
                 self.stack,
                 words.join(" ")
-            ),
-            false => String::new(),
+            )
+        } else {
+            String::new()
         }
     }
 }

@@ -75,13 +75,14 @@ impl Checker<'_> {
 
     /// Traefik merges the services of one name, whoever defines them.
     fn proxy_name(&self, name: &str) -> Checked {
-        match self.owns_proxy_name(name)
+        if self.owns_proxy_name(name)
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
         {
-            true => Ok(()),
-            false => Err(Forbidden(
+            Ok(())
+        } else {
+            Err(Forbidden(
                 self.foreign_name(&format!("in labels of Traefik, the name {}", bare(name))),
-            )),
+            ))
         }
     }
 

@@ -93,12 +93,10 @@ impl Checker<'_> {
     }
 
     pub(super) fn memory_amount(&self, bytes: i64, what: &str) -> Checked {
-        match bytes <= self.policy.memory_bytes_max().unwrap_or(DEFAULT_MEMORY_BYTES_MAX) {
-            true => Ok(()),
-            false => self.lacks(
-                format!("{what} of so much memory is not allowed"),
-                Exception::Memory(bytes),
-            ),
+        if bytes <= self.policy.memory_bytes_max().unwrap_or(DEFAULT_MEMORY_BYTES_MAX) {
+            Ok(())
+        } else {
+            self.lacks(format!("{what} of so much memory is not allowed"), Exception::Memory(bytes))
         }
     }
 }

@@ -84,10 +84,10 @@ mod tests {
 
     /// "1-3 5".
     fn shown(runs: &RangeSet) -> String {
-        let runs = runs.runs.iter().map(|(from, to)| match from == to {
-            true => from.to_string(),
-            false => format!("{from}-{to}"),
-        });
+        let runs = runs
+            .runs
+            .iter()
+            .map(|(from, to)| if from == to { from.to_string() } else { format!("{from}-{to}") });
         runs.collect::<Vec<_>>().join(" ")
     }
 
@@ -110,10 +110,7 @@ mod tests {
             (false, 2, 3, true, "5 8"),
             (false, 9, 9, false, "5 8"),
         ] {
-            let is_done = match put_in {
-                true => runs.insert(first, last),
-                false => runs.remove(first, last),
-            };
+            let is_done = if put_in { runs.insert(first, last) } else { runs.remove(first, last) };
             assert_eq!((is_done, shown(&runs)), (done, expected.to_owned()), "{first}-{last}");
         }
     }

@@ -49,10 +49,7 @@ async fn what_was_given_in_vain_is_free_again() {
     let results = running.store.batch(tasks, |tx, task| {
         let fails = task.id == "fourth";
         create(tx, &cache, task)?;
-        match fails {
-            true => Err(StoreError::NotFound { kind: Kind::Task, id: "x".into() }),
-            false => Ok(()),
-        }
+        if fails { Err(StoreError::NotFound { kind: Kind::Task, id: "x".into() }) } else { Ok(()) }
     });
     assert_eq!(results.await.iter().filter(|result| result.is_ok()).count(), 2);
     let view = running.store.view();

@@ -246,9 +246,8 @@ impl History {
                     .iter()
                     .any(|config| config.target == network.id)
             };
-            let uses = |service: &Service| match ingress {
-                true => skep_objects::service::needs_ingress(service),
-                false => named(service),
+            let uses = |service: &Service| {
+                if ingress { skep_objects::service::needs_ingress(service) } else { named(service) }
             };
             if tx.all::<Service>().any(|service| uses(service)) {
                 return Ok(());
@@ -266,10 +265,8 @@ impl History {
         let targets =
             chosen.map(|n| NetworkAttachmentConfig { target: n.id.clone(), ..Default::default() });
         let networks: Vec<_> = targets.collect();
-        let mode = match self.rng.random_bool(0.8) {
-            true => ResolutionMode::Vip,
-            false => ResolutionMode::Dnsrr,
-        };
+        let mode =
+            if self.rng.random_bool(0.8) { ResolutionMode::Vip } else { ResolutionMode::Dnsrr };
         let port = |rng: &mut StdRng| PortConfig {
             published_port: [0, 80, 81].choose(rng).copied().unwrap_or_default(),
             target_port: 80,
@@ -329,14 +326,12 @@ impl History {
             for id in ids {
                 let mut task = task(&id, &service.id, &[]);
                 task.spec = service.spec.as_ref().and_then(|spec| spec.task.clone());
-                match given {
-                    true => create(tx, &cache, task)?,
-                    false => drop(tx.create(task)?),
-                }
+                if given { create(tx, &cache, task)? } else { drop(tx.create(task)?) }
             }
-            match taken_back {
-                true => Err(StoreError::NotFound { kind: Kind::Task, id: "given up".into() }),
-                false => Ok(()),
+            if taken_back {
+                Err(StoreError::NotFound { kind: Kind::Task, id: "given up".into() })
+            } else {
+                Ok(())
             }
         }))
     }

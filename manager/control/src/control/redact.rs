@@ -30,9 +30,10 @@ pub fn cluster(cluster: &Cluster) -> Cluster {
         spec: cluster.spec.as_ref().map(cluster_spec),
         root_ca: cluster.root_ca.as_ref().map(root_ca),
         blacklisted_certificates: cluster.blacklisted_certificates.clone(),
-        default_address_pool: match pools.is_empty() {
-            true => vec![DEFAULT_ADDRESS_POOL.into()],
-            false => pools.clone(),
+        default_address_pool: if pools.is_empty() {
+            vec![DEFAULT_ADDRESS_POOL.into()]
+        } else {
+            pools.clone()
         },
         subnet_size: or(cluster.subnet_size, DEFAULT_SUBNET_SIZE.into()),
         vxlanudp_port: or(cluster.vxlanudp_port, DEFAULT_DATA_PATH_PORT),

@@ -113,11 +113,12 @@ pub(super) async fn remove(
 
 /// Skep's own objects are written only by the code that keeps their rules.
 pub(super) fn refuse_reserved(name: &str) -> Result<(), ControlError> {
-    match skep_resources::is_reserved(name) {
-        true => Err(ControlError::Denied(format!(
+    if skep_resources::is_reserved(name) {
+        Err(ControlError::Denied(format!(
             "kinds and names that begin with {:?} belong to Skep; change its objects with the skep command, and give your own another name",
             skep_resources::KIND_PREFIX
-        ))),
-        false => Ok(()),
+        )))
+    } else {
+        Ok(())
     }
 }

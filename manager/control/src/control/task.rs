@@ -46,9 +46,10 @@ pub(super) async fn find<R: Send + 'static>(
 ) -> Result<Response<Vec<R>>, Status> {
     let own = request.filters.clone().unwrap_or_default();
     // No index has the names of tasks.
-    let visits = match own.names.is_empty() && own.name_prefixes.is_empty() {
-        true => control.visits::<Task>(by(&common_filter!(request.filters)?, &own)),
-        false => control.visits::<Task>(By::All),
+    let visits = if own.names.is_empty() && own.name_prefixes.is_empty() {
+        control.visits::<Task>(by(&common_filter!(request.filters)?, &own))
+    } else {
+        control.visits::<Task>(By::All)
     };
     let found = move |tables: &Tables| -> Result<Vec<R>, ControlError> {
         let filter = common_filter!(request.filters)?;

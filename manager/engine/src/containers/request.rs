@@ -12,9 +12,10 @@ use tonic::Status;
 
 /// The ID of a container or an exec, if it is a whole one.
 pub fn checked_id(id: &str) -> Result<&str, Status> {
-    match id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        true => Ok(id),
-        false => Err(Status::invalid_argument("invalid ID of a container or an exec")),
+    if id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        Ok(id)
+    } else {
+        Err(Status::invalid_argument("invalid ID of a container or an exec"))
     }
 }
 

@@ -113,9 +113,10 @@ impl Follower {
             Step::Wait if self.follows() => Err(Problem::Pending { error: info.swarm.error }),
             step => {
                 self.membership = Membership::default();
-                match step == Step::Refuse && self.follows() {
-                    true => Err(Problem::OtherSwarm { socket: self.config.socket.clone() }),
-                    false => Ok(()),
+                if step == Step::Refuse && self.follows() {
+                    Err(Problem::OtherSwarm { socket: self.config.socket.clone() })
+                } else {
+                    Ok(())
                 }
             }
         }

@@ -39,9 +39,10 @@ pub async fn join(
     daemon: &GetStatusResponse,
     options: EngineJoinOptions,
 ) -> Result<(), Problem> {
-    let token = match is_manager(daemon) {
-        true => Zeroizing::new(node.keys().await?.worker_join_token),
-        false => options.token,
+    let token = if is_manager(daemon) {
+        Zeroizing::new(node.keys().await?.worker_join_token)
+    } else {
+        options.token
     };
     if token.is_empty() {
         return Err(Problem::NoToken { socket: engine.socket().to_owned() });

@@ -118,9 +118,10 @@ impl Reconciliation<'_> {
         let (engine, skep) = (file(Side::Engine)?, file(Side::Skep)?);
         let loses_access =
             |process: Process| !process.may_connect(&skep) && process.may_connect(&engine);
-        match Process::all_of(&self.container.id).any(loses_access) {
-            true => Err(Obstacle::NoAccess(engine.gid())),
-            false => Ok(()),
+        if Process::all_of(&self.container.id).any(loses_access) {
+            Err(Obstacle::NoAccess(engine.gid()))
+        } else {
+            Ok(())
         }
     }
 }

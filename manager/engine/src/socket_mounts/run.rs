@@ -209,9 +209,10 @@ fn swarm_api(daemon: &State, engine: &EngineNode) -> SwarmApi {
         State::Pending | State::Locked | State::Failed(_) => SwarmApi::Unknown,
         State::Active(node) if node.identity().role == Role::Manager => {
             let view = node.manager().map(|manager| manager.view());
-            match view.is_some_and(|view| view.get_text::<Node>(&engine.id).is_some()) {
-                true => SwarmApi::Skep,
-                false => SwarmApi::Unknown,
+            if view.is_some_and(|view| view.get_text::<Node>(&engine.id).is_some()) {
+                SwarmApi::Skep
+            } else {
+                SwarmApi::Unknown
             }
         }
         State::Active(_) | State::Inactive { .. } if engine.control_available => SwarmApi::Engine,

@@ -161,11 +161,10 @@ impl FormerMembers for FormerMembersService {
         request: Request<TellRemovedRequest>,
     ) -> Result<Response<TellRemovedResponse>, Status> {
         // After an answer the caller would not call again, and the report would end.
-        match self.receive(&request.get_ref().managers).is_member {
-            true => Ok(Response::new(TellRemovedResponse { removed: false })),
-            false => Err(Status::failed_precondition(
-                "only an operator takes this manager out of its swarm",
-            )),
+        if self.receive(&request.get_ref().managers).is_member {
+            Ok(Response::new(TellRemovedResponse { removed: false }))
+        } else {
+            Err(Status::failed_precondition("only an operator takes this manager out of its swarm"))
         }
     }
 }

@@ -32,9 +32,10 @@ pub async fn collect(
     let status = manager.raft.status();
     let asked = status.members.iter().map(|member| async {
         let start = Instant::now();
-        let answer = match member.raft_id == status.raft_id {
-            true => Ok(reporter.report(request).await),
-            false => ask(manager, member, *request).await,
+        let answer = if member.raft_id == status.raft_id {
+            Ok(reporter.report(request).await)
+        } else {
+            ask(manager, member, *request).await
         };
         let mut answered = DiagnosisManager {
             node_id: member.node_id.clone(),

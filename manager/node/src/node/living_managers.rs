@@ -89,9 +89,10 @@ fn newer((index, changed_at): (u64, i64), facts: &BackupFacts) -> String {
     };
     let backup =
         format!("the backup is of {} (index {})", time(facts.created_at), facts.raft_index);
-    match index > facts.raft_index {
-        true => format!("it has changes up to {} (index {index}), and {backup}", time(changed_at)),
-        false => format!("it has a leader, and {backup}"),
+    if index > facts.raft_index {
+        format!("it has changes up to {} (index {index}), and {backup}", time(changed_at))
+    } else {
+        format!("it has a leader, and {backup}")
     }
 }
 

@@ -72,9 +72,10 @@ impl RaftAdminService {
             "" => None,
             target => Some(find_member(&self.raft.status(), &self.store.view(), target)?),
         };
-        let leader = match self.stock_manager_leads().await {
-            true => self.raft.request_leadership(to).await?,
-            false => self.raft.transfer(to).await?,
+        let leader = if self.stock_manager_leads().await {
+            self.raft.request_leadership(to).await?
+        } else {
+            self.raft.transfer(to).await?
         };
         let status = self.raft.status();
         Ok(status.members.get(leader).map(|member| member.node_id.clone()).unwrap_or_default())
@@ -106,9 +107,10 @@ fn find_member(status: &RaftStatus, tables: &Tables, target: &str) -> Result<Raf
                 || member.raft_id.to_string() == target
         })
         .collect();
-    let found = match exact.is_empty() {
-        false => exact,
-        true => status.members.members().filter(|m| m.node_id.starts_with(target)).collect(),
+    let found = if exact.is_empty() {
+        status.members.members().filter(|m| m.node_id.starts_with(target)).collect()
+    } else {
+        exact
     };
     match found[..] {
         [member] => Ok(member.raft_id),
@@ -157,9 +159,10 @@ fn describe(status: &RaftStatus, tables: &Tables) -> GetRaftStatusResponse {
                 })
                 .unwrap_or_default()
                 .to_owned(),
-            last_error: match peer.is_some_and(|peer| peer.is_stalled) {
-                true => "answers, but stores no new entries".to_owned(),
-                false => String::new(),
+            last_error: if peer.is_some_and(|peer| peer.is_stalled) {
+                "answers, but stores no new entries".to_owned()
+            } else {
+                String::new()
             },
             learner: status.members.is_learner(member.raft_id),
             unreachable_seconds: silent_for,

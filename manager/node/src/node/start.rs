@@ -380,9 +380,10 @@ impl NodeStarter<'_> {
         // documentation (RFC 5737), so it has the default route.
         let route = async {
             let socket = UdpSocket::bind((listen, 0)).await?;
-            let probe: SocketAddr = match listen.is_ipv6() {
-                true => (std::net::Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1), 9).into(),
-                false => (std::net::Ipv4Addr::new(192, 0, 2, 1), 9).into(),
+            let probe: SocketAddr = if listen.is_ipv6() {
+                (std::net::Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1), 9).into()
+            } else {
+                (std::net::Ipv4Addr::new(192, 0, 2, 1), 9).into()
             };
             socket.connect(probe).await?;
             socket.local_addr()

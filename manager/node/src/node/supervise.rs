@@ -227,10 +227,8 @@ impl Supervisor {
                     () = stop.cancelled() => return NodeExit::Stopped,
                 }
                 // Without a log it has to give up its raft id first.
-                let next = match lost_log {
-                    true => ManagerStart::Restart,
-                    false => ManagerStart::Join(Vec::new()),
-                };
+                let next =
+                    if lost_log { ManagerStart::Restart } else { ManagerStart::Join(Vec::new()) };
                 let started = tokio::select! {
                     started = self.start_manager(next, None) => started,
                     () = stop.cancelled() => return NodeExit::Stopped,

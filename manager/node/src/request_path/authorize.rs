@@ -195,9 +195,10 @@ impl Call {
             let bytes_max = MAX_UNARY_BYTES
                 + if self.route.method.client_streaming { REQUEST_BYTES_MAX } else { 0 };
             let body = std::mem::take(request.body_mut());
-            let (body, messages) = match self.rule.decodes_only_first {
-                true => read_first(body, MAX_UNARY_BYTES).await?,
-                false => read_request(body, bytes_max).await?,
+            let (body, messages) = if self.rule.decodes_only_first {
+                read_first(body, MAX_UNARY_BYTES).await?
+            } else {
+                read_request(body, bytes_max).await?
             };
             *request.body_mut() = body;
             let decoded = decode(messages)?;

@@ -25,11 +25,10 @@ pub(super) async fn read_request(
     bytes_max: usize,
 ) -> Result<(Body, Vec<Bytes>), Status> {
     let collected = Limited::new(body, bytes_max).collect().await.map_err(|error| {
-        match error.is::<LengthLimitError>() {
-            true => {
-                Status::resource_exhausted(format!("the request is larger than {bytes_max} bytes"))
-            }
-            false => Status::cancelled(format!("the request was not sent whole: {error}")),
+        if error.is::<LengthLimitError>() {
+            Status::resource_exhausted(format!("the request is larger than {bytes_max} bytes"))
+        } else {
+            Status::cancelled(format!("the request was not sent whole: {error}"))
         }
     })?;
     let whole = collected.to_bytes();
@@ -101,9 +100,10 @@ impl UserResponse {
     pub fn wrap(self, body: Body) -> Body {
         let (access, identity, principal) =
             (self.access.clone(), self.identity.clone(), self.principal.clone());
-        let revoked = match self.is_stream {
-            true => async move { access.revoked(&identity, &principal).await }.boxed(),
-            false => pending().boxed(),
+        let revoked = if self.is_stream {
+            async move { access.revoked(&identity, &principal).await }.boxed()
+        } else {
+            pending().boxed()
         };
         let reader = Reader { response: self, body, pending: BytesMut::new(), revoked };
         Body::new(StreamBody::new(stream::unfold(Some(reader), |reader| async {
@@ -154,11 +154,12 @@ impl Reader {
                     [&[0][..], &(encoded.len() as u32).to_be_bytes(), &encoded].concat().into()
                 }))
             };
-            let filtered: Result<Option<Bytes>, Status> = match length > SHORT_MESSAGE_BYTES_MAX {
-                true => skep_host::spawn_blocking(apply)
+            let filtered: Result<Option<Bytes>, Status> = if length > SHORT_MESSAGE_BYTES_MAX {
+                skep_host::spawn_blocking(apply)
                     .await
-                    .map_err(|error| Status::internal(error.to_string()))?,
-                false => apply(),
+                    .map_err(|error| Status::internal(error.to_string()))?
+            } else {
+                apply()
             };
             if let Some(framed) = filtered? {
                 return Ok(Some(framed));

@@ -47,22 +47,22 @@ pub(super) fn check_name(name: &str) -> Result<(), ControlError> {
             bare(name)
         )));
     }
-    match RESERVED_NAMES.contains(&name) {
-        true => {
-            Err(ControlError::argument(format!("the name {name} is reserved; choose another one")))
-        }
-        false => Ok(()),
+    if RESERVED_NAMES.contains(&name) {
+        Err(ControlError::argument(format!("the name {name} is reserved; choose another one")))
+    } else {
+        Ok(())
     }
 }
 
 pub(super) fn check_stack(stack: &str) -> Result<(), ControlError> {
     let is_plain = stack.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-    match is_plain && (1..=NAME_BYTES_MAX).contains(&stack.len()) {
-        true => Ok(()),
-        false => Err(ControlError::argument(format!(
+    if is_plain && (1..=NAME_BYTES_MAX).contains(&stack.len()) {
+        Ok(())
+    } else {
+        Err(ControlError::argument(format!(
             "invalid stack {}: name one stack, without a pattern",
             bare(stack)
-        ))),
+        )))
     }
 }
 

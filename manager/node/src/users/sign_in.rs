@@ -89,9 +89,10 @@ impl Authentication for UsersService {
         request: Request<skep::RecordSignInRequest>,
     ) -> Result<Response<skep::RecordSignInResponse>, Status> {
         let request = request.into_inner();
-        match request.is_refused {
-            true => Err(Status::unauthenticated("wrong password or link")),
-            false => Ok(Response::new(skep::RecordSignInResponse {})),
+        if request.is_refused {
+            Err(Status::unauthenticated("wrong password or link"))
+        } else {
+            Ok(Response::new(skep::RecordSignInResponse {}))
         }
     }
 
@@ -137,11 +138,12 @@ impl Authentication for UsersService {
 impl UsersService {
     fn interactive_provider(&self, name: &str) -> Result<IdentityProvider, ControlError> {
         let provider = accounts::provider(&self.access.store.view(), name)?;
-        match provider.is_interactive {
-            true => Ok(provider),
-            false => Err(ControlError::argument(format!(
+        if provider.is_interactive {
+            Ok(provider)
+        } else {
+            Err(ControlError::argument(format!(
                 "provider {name} is for pipelines; set SKEP_TOKEN to its ID token"
-            ))),
+            )))
         }
     }
 }

@@ -64,9 +64,10 @@ impl Moves {
 
     /// Follows a node.
     pub(crate) fn observe_node(&mut self, id: NodeId, node: Option<&Node>, now: UnixMicros) {
-        let changed = match node.is_some_and(|node| Drain::of(node).is_some()) {
-            true => self.draining.insert(id),
-            false => self.draining.remove(&id),
+        let changed = if node.is_some_and(|node| Drain::of(node).is_some()) {
+            self.draining.insert(id)
+        } else {
+            self.draining.remove(&id)
         };
         // Its tasks may have moves that nobody wants any more.
         if changed || self.draining.contains(&id) {

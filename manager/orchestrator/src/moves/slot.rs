@@ -62,18 +62,20 @@ impl<'a> SlotMove<'a> {
             (Some((old, planned)), Some(new)) => {
                 let overdue = !UnixMicros::created(new).is_recent(START_WAIT, now);
                 let placed = state(new) > TaskState::Pending as i32;
-                match (placed || !overdue) && is_called_for(tables, old, &planned) {
-                    true => SlotMove::Begun { from: planned.from, new },
-                    false => SlotMove::Failed,
+                if (placed || !overdue) && is_called_for(tables, old, &planned) {
+                    SlotMove::Begun { from: planned.from, new }
+                } else {
+                    SlotMove::Failed
                 }
             }
             (Some((old, planned)), None) => {
                 let tried = |task: &&Arc<Task>| {
                     is_new(task) && UnixMicros::created(task) >= updated_at(old)
                 };
-                match !tasks.iter().any(tried) && is_called_for(tables, old, &planned) {
-                    true => SlotMove::Planned(planned),
-                    false => SlotMove::Failed,
+                if !tasks.iter().any(tried) && is_called_for(tables, old, &planned) {
+                    SlotMove::Planned(planned)
+                } else {
+                    SlotMove::Failed
                 }
             }
             (None, Some(new)) => {

@@ -72,12 +72,11 @@ async fn a_history_of_the_largest_tasks_goes_too() {
         let id = world.add_service("large", spec).await;
         world.pass(seconds(20)).await;
         assert_eq!(world.tasks(id).len(), 5);
-        match global {
-            true => world.remove_node("n1").await,
-            false => {
-                let none = Mode::Replicated(Default::default());
-                world.update(id, |spec| spec.mode = Some(none)).await;
-            }
+        if global {
+            world.remove_node("n1").await
+        } else {
+            let none = Mode::Replicated(Default::default());
+            world.update(id, |spec| spec.mode = Some(none)).await;
         }
         world.pass(seconds(20)).await;
         assert_eq!(world.tasks(id).len(), 0);

@@ -91,8 +91,12 @@ fn change_spec(spec: &mut ServiceSpec, rng: &mut StdRng) {
     update.set_failure_action(actions[rng.random_range(0..3)]);
     let labels = &mut spec.annotations.get_or_insert_default().labels;
     match rng.random_range(0..4) {
-        0 => drop(labels.insert(MAX_UNAVAILABLE_LABEL.into(), "30%".into())),
-        1 => drop(labels.remove(MAX_UNAVAILABLE_LABEL)),
+        0 => {
+            labels.insert(MAX_UNAVAILABLE_LABEL.into(), "30%".into());
+        }
+        1 => {
+            labels.remove(MAX_UNAVAILABLE_LABEL);
+        }
         _ => {}
     }
     spec.update = Some(update);

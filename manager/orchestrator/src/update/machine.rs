@@ -120,7 +120,9 @@ impl Update {
         let running = running.map(|since| since.min(now));
         self.watch(task, slot, running);
         match running {
-            None => drop(self.in_change.insert(slot, Phase::Starting(task))),
+            None => {
+                self.in_change.insert(slot, Phase::Starting(task));
+            }
             Some(since) => {
                 let rested = since.after(self.plan.delay);
                 self.done = self.done.max(Some(rested));
@@ -178,7 +180,9 @@ impl Update {
             Some(NewTask { id, running_since: running }) => {
                 self.watch(id, slot, running);
                 match running {
-                    None => drop(self.in_change.insert(slot, Phase::Starting(id))),
+                    None => {
+                        self.in_change.insert(slot, Phase::Starting(id));
+                    }
                     Some(_) => self.rest(slot, now),
                 }
             }

@@ -109,9 +109,10 @@ impl Supervisor {
     fn observe(&mut self, commit: &Commit) {
         for event in &commit.events {
             let Event::Service(change) = event else { continue };
-            match change.new.as_deref().is_some_and(is_supervised) {
-                true => drop(self.updates.entry(ServiceId(change.id)).or_default()),
-                false => drop(self.updates.remove(&ServiceId(change.id))),
+            if change.new.as_deref().is_some_and(is_supervised) {
+                self.updates.entry(ServiceId(change.id)).or_default();
+            } else {
+                self.updates.remove(&ServiceId(change.id));
             }
         }
     }

@@ -35,10 +35,8 @@ pub async fn run(store: Store) {
                 Ok(()) => dirty.clear(),
                 Err(Refused) => sleep(RETRY_DELAY).await,
             }
-            let next = match dirty.is_empty() {
-                true => watcher.next().await.map(Some),
-                false => watcher.try_next(),
-            };
+            let next =
+                if dirty.is_empty() { watcher.next().await.map(Some) } else { watcher.try_next() };
             match next {
                 Ok(Some(commit)) => dirty.extend(changed(&commit)),
                 Ok(None) => {}

@@ -211,9 +211,10 @@ fn one_constraint(constraint: &Constraint, holds: usize, nodes: &[&Node]) -> Str
     }
     let values: BTreeSet<&str> =
         nodes.iter().map(|node| constraint.found_on(node)).filter(|v| !v.is_empty()).collect();
-    let have = match values.is_empty() {
-        true => "no node has a value for it".to_owned(),
-        false => format!("nodes have the values {}", listed(values.into_iter().map(str::to_owned))),
+    let have = if values.is_empty() {
+        "no node has a value for it".to_owned()
+    } else {
+        format!("nodes have the values {}", listed(values.into_iter().map(str::to_owned)))
     };
     let mut text = format!("no node meets {constraint}; {have}");
     if constraint.is_node_label() && constraint.operator() == Operator::Equal {

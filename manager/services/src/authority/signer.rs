@@ -119,7 +119,9 @@ impl Signer {
                             any |= self.pending.get(&node_id) != Some(&task);
                             self.pending.insert(node_id, task);
                         }
-                        None => drop(self.pending.remove(&node_id)),
+                        None => {
+                            self.pending.remove(&node_id);
+                        }
                     }
                 }
                 Event::Cluster(change) => {

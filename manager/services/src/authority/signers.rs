@@ -48,14 +48,13 @@ impl Signers {
         let rotation = stored.root_rotation.as_ref();
         let certificate_request = rotation.map_or(&stored.ca_cert, |rotation| &rotation.ca_cert);
         let urls = urls_for(&config, certificate_request, &stored.ca_cert)?;
-        let external = match urls.is_empty() {
-            true => None,
+        let external = if urls.is_empty() {
+            None
+        } else {
             // An external CA may stand under the old root or the new.
-            false => {
-                let both = [&stored.ca_cert[..], b"\n", certificate_request].concat();
-                let both = RootCa::from_pem(both.into(), clock.now())?;
-                Some(ExternalCas::new(urls, &both, security))
-            }
+            let both = [&stored.ca_cert[..], b"\n", certificate_request].concat();
+            let both = RootCa::from_pem(both.into(), clock.now())?;
+            Some(ExternalCas::new(urls, &both, security))
         };
         Ok(Signers {
             root,
@@ -118,11 +117,14 @@ fn urls_for(
 ) -> Result<Vec<String>, RootError> {
     let certificate_request = Certificate::from_pem(certificate_request)?;
     let current = Certificate::from_pem(current)?;
-    let signs_for_wanted = |ca_cert: &[u8]| match ca_cert.is_empty() {
-        true => current == certificate_request,
-        // One that cannot be read was refused when the settings were changed.
-        false => Certificate::from_pem(ca_cert)
-            .is_ok_and(|certificates| certificates == certificate_request),
+    let signs_for_wanted = |ca_cert: &[u8]| {
+        if ca_cert.is_empty() {
+            current == certificate_request
+        } else {
+            // One that cannot be read was refused when the settings were changed.
+            Certificate::from_pem(ca_cert)
+                .is_ok_and(|certificates| certificates == certificate_request)
+        }
     };
     let matching = config.external_cas.iter().filter(|ca| signs_for_wanted(&ca.ca_cert));
     Ok(matching.map(|ca| ca.url.clone()).collect())

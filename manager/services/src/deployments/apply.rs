@@ -148,17 +148,21 @@ fn apply_one(
         }
         Write::RemoveNetwork(old) => network::delete(tx, &old.id, "")?,
         Write::CreatePayload(new) => match new.kind {
-            Kind::Secret => drop(tx.create(payload::new::<Secret>(id(), &new.secret_spec())?)?),
-            Kind::Config => drop(tx.create(payload::new::<Config>(id(), &new.config_spec())?)?),
+            Kind::Secret => {
+                tx.create(payload::new::<Secret>(id(), &new.secret_spec())?)?;
+            }
+            Kind::Config => {
+                tx.create(payload::new::<Config>(id(), &new.config_spec())?)?;
+            }
         },
         Write::Relabel(StoredPayload { id, version, payload: old, .. }, labels) => {
             let new = Payload { labels: labels.clone(), ..old.clone() };
             match new.kind {
                 Kind::Secret => {
-                    drop(payload::update_labels::<Secret>(tx, id, *version, &new.secret_spec())?)
+                    payload::update_labels::<Secret>(tx, id, *version, &new.secret_spec())?;
                 }
                 Kind::Config => {
-                    drop(payload::update_labels::<Config>(tx, id, *version, &new.config_spec())?)
+                    payload::update_labels::<Config>(tx, id, *version, &new.config_spec())?;
                 }
             }
         }

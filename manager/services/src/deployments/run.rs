@@ -87,9 +87,10 @@ impl Deployer {
                 }
             }
             sleep(rest).await;
-            let mut commit = match controllers.is_empty() {
-                true => Some(watcher.next().await?),
-                false => timeout(STEP_INTERVAL, watcher.next()).await.ok().transpose()?,
+            let mut commit = if controllers.is_empty() {
+                Some(watcher.next().await?)
+            } else {
+                timeout(STEP_INTERVAL, watcher.next()).await.ok().transpose()?
             };
             while let Some(changes) = commit {
                 notice(&changes, controllers);

@@ -49,11 +49,12 @@ impl DeploymentsService {
         let own = self.group.own_raft_id();
         let has_other_leader =
             self.group.members().iter().any(|member| member.leader && member.raft_id != own);
-        match has_other_leader
+        if has_other_leader
             && Origin::of(request).is_some_and(|origin| origin.caller.kind == CallerKind::Local)
         {
-            true => Err(Status::unimplemented("the leader does not run deployments")),
-            false => Err(ControlError::Refused(Refusal::NotLeader).into()),
+            Err(Status::unimplemented("the leader does not run deployments"))
+        } else {
+            Err(ControlError::Refused(Refusal::NotLeader).into())
         }
     }
 }

@@ -131,12 +131,13 @@ impl Selection {
             Some(task) => self.includes(task),
             None => self.includes_claim(context),
         };
-        match meant {
-            true => Ok(()),
-            false => Err(Status::permission_denied(format!(
+        if meant {
+            Ok(())
+        } else {
+            Err(Status::permission_denied(format!(
                 "cannot publish logs of task {:.64}, which nobody asked for",
                 context.task_id
-            ))),
+            )))
         }
     }
 

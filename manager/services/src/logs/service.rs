@@ -78,9 +78,10 @@ impl ClientStream {
         loop {
             let deadline = self.subscription.with_sources(|sources| {
                 sources.expire(self.term.now());
-                match sources.is_complete() {
-                    true => Err(sources.missing_text()),
-                    false => Ok(sources.next_deadline()),
+                if sources.is_complete() {
+                    Err(sources.missing_text())
+                } else {
+                    Ok(sources.next_deadline())
                 }
             });
             let deadline = match deadline {

@@ -131,10 +131,7 @@ impl Sources {
     /// The node has published everything; with `follow`, everything so far.
     pub fn done(&mut self, node: &NodeId) {
         if let Some(source) = self.nodes.get_mut(node) {
-            *source = match self.follow {
-                true => Source::Announced { until: None },
-                false => Source::Done,
-            };
+            *source = if self.follow { Source::Announced { until: None } } else { Source::Done };
         }
     }
 

@@ -26,9 +26,12 @@ use super::service::MOVES_LISTED_MAX;
 pub fn listing(tables: &Tables, request: &ListMovesRequest, now: SystemTime) -> ListMovesResponse {
     let asked: BTreeSet<&str> = request.node_ids.iter().map(String::as_str).collect();
     let services: BTreeSet<&str> = request.service_ids.iter().map(String::as_str).collect();
-    let shown = |node: &&Arc<Node>| match asked.is_empty() {
-        true => services.is_empty() && Drain::of(node).is_some(),
-        false => asked.contains(node.id.as_str()),
+    let shown = |node: &&Arc<Node>| {
+        if asked.is_empty() {
+            services.is_empty() && Drain::of(node).is_some()
+        } else {
+            asked.contains(node.id.as_str())
+        }
     };
     let nodes = tables.all::<Node>().filter(shown).map(|node| drain(tables, node)).collect();
 

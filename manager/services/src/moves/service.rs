@@ -149,9 +149,10 @@ impl Moves for MovesService {
 }
 
 fn at_most(ids: usize) -> Result<(), ControlError> {
-    match ids > IDS_MAX {
-        true => Err(ControlError::argument(format!("at most {IDS_MAX} ids may be named at once"))),
-        false => Ok(()),
+    if ids > IDS_MAX {
+        Err(ControlError::argument(format!("at most {IDS_MAX} ids may be named at once")))
+    } else {
+        Ok(())
     }
 }
 

@@ -13,5 +13,5 @@ mod tests;
 
 pub use claim::worker_only_services;
 pub use labels::{constraint_form, managers_without_pairs};
-pub use reconcile::Reconciler;
+pub(crate) use reconcile::Reconciler;
 pub use service::PairingService;

@@ -51,10 +51,7 @@ fn difference(request: &Command, kinds: &Kinds, stock: &Side, ours: &Side) -> Op
             let ours = ours.ask(&request.line);
             [stock.join().unwrap(), ours]
         });
-        match kinds.explain(&only_in_one(&answers)) {
-            true => None,
-            false => unexpected(request, &answers),
-        }
+        if kinds.explain(&only_in_one(&answers)) { None } else { unexpected(request, &answers) }
     };
     if !request.line.starts_with("GET ") {
         return compare();

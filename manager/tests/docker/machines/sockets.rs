@@ -56,9 +56,10 @@ async fn containers_keep_their_answers_through_takeover_restart_and_undo() {
     let names_obstacles = |command: &[&str]| {
         let text = machine.skep(command).unwrap_or_else(|error| error.to_string());
         let expected = ["docker restart folder", "docker restart user", "--docker-api-group 4712"];
-        match expected.iter().all(|part| text.contains(part)) && !text.contains("poller") {
-            true => Ok(()),
-            false => Err(text),
+        if expected.iter().all(|part| text.contains(part)) && !text.contains("poller") {
+            Ok(())
+        } else {
+            Err(text)
         }
     };
     eventually("the check to name obstacles", || names_obstacles(&["takeover", "check"]));

@@ -98,9 +98,10 @@ async fn the_last_lines_can_be_selected(scene: &Scene, service: &str) {
                 let printed = skep(scene.manager(), &words);
                 let lines = sorted(&printed.stdout);
                 let all = lines.len() == 2 && lines.iter().all(|line| line.ends_with("last word"));
-                match printed.status.success() && printed.stderr.is_empty() && all {
-                    true => Ok(lines),
-                    false => Err(format!("{words:?}: {printed:?}")),
+                if printed.status.success() && printed.stderr.is_empty() && all {
+                    Ok(lines)
+                } else {
+                    Err(format!("{words:?}: {printed:?}"))
                 }
             })
             .await
@@ -122,9 +123,10 @@ async fn logs_of_a_terminal_can_be_read(scene: &Scene) {
             let printed = skep(scene.manager(), &["service", "logs", "--raw", "terminal"]);
             let lines: Vec<String> =
                 text(&printed.stdout).lines().map(|line| line.trim_end().to_owned()).collect();
-            match lines == ["on a terminal", "also"] && printed.stderr.is_empty() {
-                true => Ok(()),
-                false => Err(format!("{printed:?}")),
+            if lines == ["on a terminal", "also"] && printed.stderr.is_empty() {
+                Ok(())
+            } else {
+                Err(format!("{printed:?}"))
             }
         })
         .await;

@@ -80,9 +80,10 @@ async fn wait_for(
     scene
         .wait(&format!("{count} tasks to be {wanted:?}"), async |scene| {
             let tasks = scene.tasks(service).await?;
-            match tasks.len() == count && tasks.iter().all(|task| state(task) == wanted) {
-                true => Ok(tasks),
-                false => Err(describe(&tasks)),
+            if tasks.len() == count && tasks.iter().all(|task| state(task) == wanted) {
+                Ok(tasks)
+            } else {
+                Err(describe(&tasks))
             }
         })
         .await

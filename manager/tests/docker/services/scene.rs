@@ -202,9 +202,12 @@ impl Scene {
 
     /// The number of running containers of a service on each engine; 0 for one that does not answer.
     pub fn containers_on_each(&self, service: &str) -> Result<Vec<usize>, String> {
-        let count = |engine: &DockerHost| match engine.answers() {
-            true => self.containers(engine, service).map(|containers| containers.len()),
-            false => Ok(0),
+        let count = |engine: &DockerHost| {
+            if engine.answers() {
+                self.containers(engine, service).map(|containers| containers.len())
+            } else {
+                Ok(0)
+            }
         };
         self.engines().iter().map(count).collect()
     }
@@ -325,9 +328,10 @@ impl Scene {
     pub async fn wait_gossip_port(&self, manager: &Skepd, wanted: GossipPort) {
         self.wait(&format!("the gossip port to be of {wanted:?}"), async |_| {
             let status = manager.status().await.map_err(|status| status.to_string())?;
-            match status.gossip_port() == wanted {
-                true => Ok(()),
-                false => Err(format!("{:?}", status.gossip_port())),
+            if status.gossip_port() == wanted {
+                Ok(())
+            } else {
+                Err(format!("{:?}", status.gossip_port()))
             }
         })
         .await;

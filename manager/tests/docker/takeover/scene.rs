@@ -122,9 +122,10 @@ impl Scene {
     pub async fn assert_untouched(&self) {
         assert_eq!(containers(self.engines()), self.running);
         let stock_leads = swarm_info(self.swarm.engine(0))["ControlAvailable"] == true;
-        let control = match stock_leads {
-            true => control(self.swarm.engine(0)),
-            false => self.skepds[0].control_client(),
+        let control = if stock_leads {
+            control(self.swarm.engine(0))
+        } else {
+            self.skepds[0].control_client()
         };
         // A repeated status report may be in flight.
         let same = wait::until("the objects to be as before", ENGINE_LIMIT, async || {

@@ -119,9 +119,10 @@ impl Setup {
                         is_encoded: !request.body().is_end_stream(),
                     });
                 }
-                match refuses.load(Relaxed) {
-                    true => async { Ok(Status::permission_denied(REFUSAL).into_http()) }.boxed(),
-                    false => inner.clone().oneshot(request).boxed(),
+                if refuses.load(Relaxed) {
+                    async { Ok(Status::permission_denied(REFUSAL).into_http()) }.boxed()
+                } else {
+                    inner.clone().oneshot(request).boxed()
                 }
             })
         });

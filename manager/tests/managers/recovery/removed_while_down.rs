@@ -107,9 +107,10 @@ async fn a_node_that_was_removed_while_the_root_was_rotated_says_what_to_do() {
         .keeper()
         .wait_for("the rotation to end", SETTLE_LIMIT, async |keeper| {
             let root = cluster_object(keeper).await.root_ca.unwrap();
-            match root.root_rotation.is_none() && root.ca_cert != old_root {
-                true => Ok(()),
-                false => Err("it goes on"),
+            if root.root_rotation.is_none() && root.ca_cert != old_root {
+                Ok(())
+            } else {
+                Err("it goes on")
             }
         })
         .await
@@ -118,9 +119,10 @@ async fn a_node_that_was_removed_while_the_root_was_rotated_says_what_to_do() {
         let said = node.wait_for("it to say what is wrong", SETTLE_LIMIT, async |node| {
             let status = node.status().await.map_err(|status| status.to_string())?;
             let says = |text: &str| status.error.contains(text);
-            match says("root CA") && says("skep swarm leave --force") {
-                true => Ok(()),
-                false => Err(format!("{status:?}")),
+            if says("root CA") && says("skep swarm leave --force") {
+                Ok(())
+            } else {
+                Err(format!("{status:?}"))
             }
         });
         said.await.unwrap();

@@ -15,9 +15,10 @@ pub fn needed(current: u64, unmeasured: u64, load: f64) -> u64 {
     let is_growing = load > current.saturating_sub(unmeasured) as f64;
     let load = if is_growing { load } else { load + unmeasured as f64 };
     let ratio = load / current as f64;
-    match (ratio - 1.0).abs() <= TOLERANCE || is_growing != (ratio > 1.0) {
-        true => current,
-        false => load.ceil() as u64,
+    if (ratio - 1.0).abs() <= TOLERANCE || is_growing != (ratio > 1.0) {
+        current
+    } else {
+        load.ceil() as u64
     }
 }
 

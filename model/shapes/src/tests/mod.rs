@@ -164,7 +164,9 @@ fn docker_paths(types: &Types, of: &str, path: &str, paths: &mut BTreeSet<String
         let path = format!("{path}.{field}");
         match of {
             Some(of) => docker_paths(types, of, &path, paths),
-            None => drop(paths.insert(path)),
+            None => {
+                paths.insert(path);
+            }
         }
     }
 }
@@ -179,7 +181,9 @@ fn json_paths(value: &Value, path: &str, paths: &mut BTreeSet<String>) {
         Value::Array(items) if items.iter().any(Value::is_object) => {
             items.iter().for_each(|item| json_paths(item, path, paths));
         }
-        _ => drop(paths.insert(path.to_owned())),
+        _ => {
+            paths.insert(path.to_owned());
+        }
     }
 }
 

@@ -95,9 +95,10 @@ impl<S: StateMachine> Task<S> {
             }
             Command::Join { node_id, addr, learns, reply } => {
                 let request = self.request(Reply::Join(reply));
-                match learns {
-                    true => self.core.join_as_learner(request, node_id, addr),
-                    false => self.core.join(request, node_id, addr),
+                if learns {
+                    self.core.join_as_learner(request, node_id, addr)
+                } else {
+                    self.core.join(request, node_id, addr)
                 }
             }
             Command::Remove { raft_id, reply } => {

@@ -102,9 +102,10 @@ impl State {
 
     /// Whether the process may have one more file open.
     pub fn file_left(&self) -> io::Result<()> {
-        match self.faults.no_more_files {
-            true => Err(io::Error::other("simulated: too many open files")),
-            false => Ok(()),
+        if self.faults.no_more_files {
+            Err(io::Error::other("simulated: too many open files"))
+        } else {
+            Ok(())
         }
     }
 

@@ -184,9 +184,10 @@ impl History {
         damaged.retain(|number| typed.iter().all(|deployment| deployment.number != *number));
         let mut history =
             History { damaged, records: Vec::new(), stale: Vec::new(), incomplete: Vec::new() };
-        let records = match is_removed(tables, stack, &typed) {
-            true => &mut history.stale,
-            false => &mut history.records,
+        let records = if is_removed(tables, stack, &typed) {
+            &mut history.stale
+        } else {
+            &mut history.records
         };
         records.extend(typed.into_iter().map(Record::stored));
         let configs = of_stack::<Config>(tables, stack).into_iter();
@@ -229,9 +230,10 @@ impl History {
         self.stale.extend(self.records.extract_if(.., |record| is_cleared(record)));
         for record in older {
             let number = record.deployment.number;
-            match self.records.iter().any(|own| own.deployment.number == number) {
-                true => self.incomplete.extend(record.configs),
-                false => self.records.push(record),
+            if self.records.iter().any(|own| own.deployment.number == number) {
+                self.incomplete.extend(record.configs)
+            } else {
+                self.records.push(record)
             }
         }
     }
@@ -241,9 +243,10 @@ impl History {
     pub fn rollback_target(&self, tables: &Tables) -> Option<&Record> {
         let mut worked = self.records.iter().filter(|record| record.deployment.has_worked);
         let newest = self.records.first()?;
-        match newest.deployment.has_worked {
-            true => worked.find(|record| !record.is_live(tables)),
-            false => worked.next(),
+        if newest.deployment.has_worked {
+            worked.find(|record| !record.is_live(tables))
+        } else {
+            worked.next()
         }
     }
 

@@ -81,8 +81,9 @@ fn described(name: &str, why: &str) -> String {
 fn not_applied(items: &[Item]) -> String {
     let waiting = items.iter().filter(|item| item.applied.is_none());
     let names: Vec<String> = waiting.map(|item| item.name().to_owned()).collect();
-    match names.is_empty() {
-        true => String::new(),
-        false => format!("; not deployed, because they wait for others: {}", listed(names, ", ")),
+    if names.is_empty() {
+        String::new()
+    } else {
+        format!("; not deployed, because they wait for others: {}", listed(names, ", "))
     }
 }

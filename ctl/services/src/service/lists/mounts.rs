@@ -68,7 +68,9 @@ fn from_here(path: &str) -> Result<String, InvalidValue> {
     let mut whole = here;
     for part in Path::new(path).components() {
         match part {
-            Component::ParentDir => drop(whole.pop()),
+            Component::ParentDir => {
+                whole.pop();
+            }
             Component::Normal(name) => whole.push(name),
             _ => {}
         }

@@ -37,10 +37,7 @@ impl Labels {
         service_id: &str,
         style: Style,
     ) -> Result<Labels, Failure> {
-        let names = match style.resolved {
-            true => Names::all(connection).await?,
-            false => Names::default(),
-        };
+        let names = if style.resolved { Names::all(connection).await? } else { Names::default() };
         let filters = Filters { service_ids: vec![service_id.to_owned()], ..Filters::default() };
         let tasks = task::list(connection, filters).await?;
         let mut labels = Labels {

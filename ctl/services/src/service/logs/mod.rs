@@ -99,10 +99,8 @@ impl Logs {
             whole_ids: self.no_trunc,
             resolved: !self.no_resolve,
         };
-        let mut labels = match self.raw {
-            true => None,
-            false => Some(Labels::new(&connection, &service_id, style).await?),
-        };
+        let mut labels =
+            if self.raw { None } else { Some(Labels::new(&connection, &service_id, style).await?) };
         let options = LogSubscriptionOptions {
             streams: Vec::new(),
             follow: self.follow,

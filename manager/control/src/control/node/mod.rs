@@ -139,9 +139,10 @@ fn with_status(mut node: Node, members: &HashMap<String, MemberState>) -> Node {
         raft_id: member.raft_id,
         addr: member.addr.clone(),
         leader: member.leader,
-        reachability: match member.reachable {
-            true => Reachability::Reachable.into(),
-            false => Reachability::Unreachable.into(),
+        reachability: if member.reachable {
+            Reachability::Reachable.into()
+        } else {
+            Reachability::Unreachable.into()
         },
     });
     node

@@ -38,12 +38,13 @@ pub(super) fn set_status(
         service.job_status =
             Some(JobStatus { job_iteration: Some(Version { index }), last_execution: Some(now) });
     }
-    match old.is_some_and(|old| runs_unasked(old, service)) {
-        true => Err(ControlError::argument(
+    if old.is_some_and(|old| runs_unasked(old, service)) {
+        Err(ControlError::argument(
             "this change removes the schedule, so the job would run now; check its labels, suspend it with \
              skep.cron.suspend=true, or confirm with 'skep service update --force'",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

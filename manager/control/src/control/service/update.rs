@@ -36,10 +36,12 @@ pub(in super::super) async fn update(
             .author
             .if_restricted(tx, tx.now(), |scope| skep_access::spec_to_store(scope, &request))?;
         let old: Service = at_version(tx, &request.service_id, request.service_version)?;
-        match rollback {
-            true => return_to_previous(tx, &old, spec),
-            false if completed.is_some() => replace(tx, old, validate::service_spec(&completed)?),
-            false => replace(tx, old, spec),
+        if rollback {
+            return_to_previous(tx, &old, spec)
+        } else if completed.is_some() {
+            replace(tx, old, validate::service_spec(&completed)?)
+        } else {
+            replace(tx, old, spec)
         }
     };
     let service = control

@@ -29,9 +29,12 @@ pub fn non_negative(duration: Option<&Duration>, what: &str) -> Checked<Option<S
 
 /// Like [`non_negative`], for a duration that may also be negative.
 pub fn any_sign(duration: Option<&Duration>, what: &str) -> Checked {
-    let magnitude = duration.map(|&Duration { seconds, nanos }| match seconds <= 0 && nanos <= 0 {
-        true => Duration { seconds: seconds.saturating_neg(), nanos: nanos.saturating_neg() },
-        false => Duration { seconds, nanos },
+    let magnitude = duration.map(|&Duration { seconds, nanos }| {
+        if seconds <= 0 && nanos <= 0 {
+            Duration { seconds: seconds.saturating_neg(), nanos: nanos.saturating_neg() }
+        } else {
+            Duration { seconds, nanos }
+        }
     });
     non_negative(magnitude.as_ref(), what).map(drop)
 }

@@ -113,9 +113,10 @@ pub fn keys(facts: &Facts<'_>) -> Vec<Finding> {
     let differ: Vec<_> =
         facts.reports().filter(|(_, report)| report.key_encrypted != locks).collect();
     if differ.is_empty() {
-        let what = match locks {
-            true => "autolock is on: a manager needs 'skep swarm unlock' after each start",
-            false => "autolock is off: whoever can read a manager's state folder has all secrets",
+        let what = if locks {
+            "autolock is on: a manager needs 'skep swarm unlock' after each start"
+        } else {
+            "autolock is off: whoever can read a manager's state folder has all secrets"
         };
         return vec![Finding::fine(ID, what)];
     }

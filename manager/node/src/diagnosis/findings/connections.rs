@@ -54,17 +54,18 @@ fn unreachable(
     let DiagnosisConnection { node_id, addr, gossip, error } = connection;
     let to = to.map_or(node_id.as_str(), name);
     let what = format!("{} cannot connect to {to} at {addr}: {error}", name(from));
-    let (id, severity, advice) = match gossip {
-        false => (
-            "swarm-port",
-            Severity::Problem,
-            "Open this TCP port between all managers, and check the address that the manager advertises.",
-        ),
-        true => (
+    let (id, severity, advice) = if *gossip {
+        (
             "gossip-port",
             Severity::Warning,
             "Open TCP port 7946 between all nodes: Docker Engines find each other through it.",
-        ),
+        )
+    } else {
+        (
+            "swarm-port",
+            Severity::Problem,
+            "Open this TCP port between all managers, and check the address that the manager advertises.",
+        )
     };
     Finding::new(id, severity, what, advice).objects([node_id])
 }

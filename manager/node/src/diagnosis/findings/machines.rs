@@ -34,10 +34,7 @@ fn each_machine(
             found.into_iter().map(|finding| finding.objects([&manager.node_id]))
         })
         .collect();
-    match found.is_empty() && !machines.is_empty() {
-        true => vec![Finding::fine(id, fine)],
-        false => found,
-    }
+    if found.is_empty() && !machines.is_empty() { vec![Finding::fine(id, fine)] } else { found }
 }
 
 /// Disks that are nearly full, slow or broken.

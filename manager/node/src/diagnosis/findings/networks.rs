@@ -22,9 +22,10 @@ pub fn addresses(facts: &Facts<'_>) -> Vec<Finding> {
         .iter()
         .map(|nodes| finding(Severity::Problem, &nodes.reason).objects(&nodes.node_ids));
     let found: Vec<Finding> = waiting.chain(full).collect();
-    match found.is_empty() {
-        true => vec![Finding::fine(ID, "the networks have addresses left")],
-        false => found,
+    if found.is_empty() {
+        vec![Finding::fine(ID, "the networks have addresses left")]
+    } else {
+        found
     }
 }
 

@@ -66,9 +66,10 @@ pub fn failing_tasks(facts: &Facts<'_>) -> Vec<Finding> {
             "service {name}: at least {} tasks failed within five minutes: {error}",
             failed.len()
         );
-        let (advice, verb) = match state(last) == TaskState::Rejected as i32 {
-            true => ("The last one never ran; see whether its successor does:", "explain"),
-            false => ("Read its logs:", "logs"),
+        let (advice, verb) = if state(last) == TaskState::Rejected as i32 {
+            ("The last one never ran; see whether its successor does:", "explain")
+        } else {
+            ("Read its logs:", "logs")
         };
         let finding = Finding::new("service-failures", Severity::Problem, what, advice);
         Some(finding.commands([command(["skep", "service", verb, name])]).objects([&service.id]))
@@ -102,8 +103,9 @@ fn recent_failures<'t>(
             && state(task) != TaskState::Complete as i32
             && is_recent(task)
     };
-    match current().any(|task| is_alive(task)) {
-        true => current().filter(failed).collect(),
-        false => Vec::new(),
+    if current().any(|task| is_alive(task)) {
+        current().filter(failed).collect()
+    } else {
+        Vec::new()
     }
 }

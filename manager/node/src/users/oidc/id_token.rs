@@ -132,9 +132,12 @@ impl Claims {
         {
             return Err(invalid("the provider has not verified its email address"));
         }
-        let visible = |byte: u8| match byte.is_ascii_graphic() && byte != b'%' {
-            true => char::from(byte).to_string(),
-            false => format!("%{byte:02X}"),
+        let visible = |byte: u8| {
+            if byte.is_ascii_graphic() && byte != b'%' {
+                char::from(byte).to_string()
+            } else {
+                format!("%{byte:02X}")
+            }
         };
         Ok(Person {
             name: name.bytes().map(visible).collect(),

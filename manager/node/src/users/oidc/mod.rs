@@ -37,11 +37,12 @@ impl Providers {
         let published = keys::fetch(provider).await.map_err(|why| {
             Status::invalid_argument(format!("provider {}: {why}", provider.name))
         })?;
-        match provider.is_interactive && published.metadata.token_endpoint.is_empty() {
-            true => Err(Status::invalid_argument(
+        if provider.is_interactive && published.metadata.token_endpoint.is_empty() {
+            Err(Status::invalid_argument(
                 "the provider has no token endpoint; for that of a CI system, add --ci",
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 

@@ -54,11 +54,8 @@ impl World {
                 TaskState::Pending if stopping => (task.desired_state
                     == TaskState::Shutdown as i32)
                     .then(|| (task.node_id.clone(), TaskState::Shutdown)),
-                TaskState::Pending => match task.node_id.is_empty() {
-                    false => {
-                        node.filter(|n| takes_tasks(n)).map(|n| (n.id.clone(), TaskState::Assigned))
-                    }
-                    true => {
+                TaskState::Pending => {
+                    if task.node_id.is_empty() {
                         let most = task.spec.as_ref().and_then(|spec| spec.placement.as_ref());
                         let most = most.map_or(0, |placement| placement.max_replicas);
                         let here = |node: &str| {
@@ -79,8 +76,10 @@ impl World {
                             *count += 1;
                             (node.clone(), TaskState::Assigned)
                         })
+                    } else {
+                        node.filter(|n| takes_tasks(n)).map(|n| (n.id.clone(), TaskState::Assigned))
                     }
-                },
+                }
                 state => match node {
                     Some(node) if is_up(node) => {
                         let hung = self.hung.contains(&node.id.parse::<NodeId>().unwrap());

@@ -221,7 +221,7 @@ impl Swarm {
                 fs::rename(copy, backups).unwrap();
             }
             Step::OnDisk(line) => {
-                drop(run(&mut self.disk.as_ref().unwrap().command(line)).unwrap())
+                run(&mut self.disk.as_ref().unwrap().command(line)).unwrap();
             }
             Step::Disconnect(ref range) => {
                 workers[range.clone()].iter().for_each(|worker| worker.disconnect())

@@ -1,10 +1,11 @@
-//! Measures what idle workers cost a manager: memory of a session, and CPU time of a heartbeat on both sides.
+//! Measures what idle workers cost a manager: memory of a session, and CPU time of a heartbeat on
+//! both sides.
 //!
 //! `cargo run --release -p skep-agent --example idle_workers -- --skepd target/release/skepd`
 //!
-//! For each program and number of workers it starts a manager, lets the workers join with their own certificates and
-//! connections, waits until all is quiet, and then watches both processes. With several programs (`--skepd A,B`) it
-//! measures them in turn.
+//! For each program and number of workers it starts a manager, lets the workers join with their own
+//! certificates and connections, waits until all is quiet, and then watches both processes. With
+//! several programs (`--skepd A,B`) it measures them in turn.
 
 #![allow(clippy::print_stdout, reason = "a measurement for people")]
 
@@ -59,7 +60,8 @@ struct Usage {
 /// CPU time and resident memory of a process.
 fn usage(pid: u32) -> anyhow::Result<Usage> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    // After the name in parentheses, utime and stime are fields 14 and 15, and the resident pages are field 24.
+    // After the name in parentheses, utime and stime are fields 14 and 15, and the resident pages
+    // are field 24.
     let fields: Vec<&str> =
         stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
     let field = |number: usize| anyhow::Ok(fields[number - 3].parse::<u32>()?);

@@ -19,8 +19,8 @@ use crate::{
     session::{self, LastSeen, Redescribe, SessionError},
 };
 
-/// Delays between registrations, with the same steps as SwarmKit's agents. They are fully random, so that agents that lost
-/// the same manager do not reconnect at the same time.
+/// Delays between registrations, with the same steps as SwarmKit's agents. They are fully random,
+/// so that agents that lost the same manager do not reconnect at the same time.
 const BACKOFF: Policy = Policy {
     first: Duration::from_millis(100),
     increment: Duration::from_millis(100),
@@ -132,7 +132,8 @@ impl Agent {
         self.context.reporter.clone()
     }
 
-    /// Keeps a session with a manager until `stop`. Safe to drop: the session then ends like a broken connection.
+    /// Keeps a session with a manager until `stop`. Safe to drop: the session then ends like a
+    /// broken connection.
     pub async fn run(&self, stop: CancellationToken) {
         let remember = async {
             if let Some((path, remotes)) = &self.remembered {

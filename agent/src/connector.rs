@@ -108,7 +108,8 @@ impl LocalFirst {
                 self.remotes.observe(&remote, result.is_ok());
                 return result.map(|channel| Connection { channel, via: Via::Remote(remote) });
             }
-            // The node is starting: its own manager, or an operator's address, will be available soon.
+            // The node is starting: its own manager, or an operator's address, will be available
+            // soon.
             tokio::select! {
                 _ = remotes.changed() => {}
                 changed = local.changed() => {
@@ -161,7 +162,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns unconnected channels. Addresses that begin with "down" fail, and "silent" does not respond.
+    /// Returns unconnected channels. Addresses that begin with "down" fail, and "silent" does not
+    /// respond.
     struct FakeDial;
 
     impl Dial for FakeDial {

@@ -7,8 +7,8 @@ use skep_proto::swarmkit::{
 /// The file with the total memory on Linux.
 const MEMINFO: &str = "/proc/meminfo";
 
-/// Describes this machine: platform, CPUs, memory, and this program's version as the engine version. Unknown values are
-/// zero. Reads a small kernel file.
+/// Describes this machine: platform, CPUs, memory, and this program's version as the engine
+/// version. Unknown values are zero. Reads a small kernel file.
 pub fn of_this_machine(hostname: &str) -> NodeDescription {
     let cpus = std::thread::available_parallelism().map_or(0, |n| n.get());
     let memory = std::fs::read_to_string(MEMINFO).ok().and_then(|t| total_bytes(&t)).unwrap_or(0);
@@ -57,8 +57,8 @@ const ENGINE_PLUGINS: &[(&str, &str)] = &[
     ("Volume", "local"),
 ];
 
-/// Adds the plugins of a stock engine, for a node that replaces one. Managers only assign tasks to nodes with the
-/// required plugins.
+/// Adds the plugins of a stock engine, for a node that replaces one. Managers only assign tasks to
+/// nodes with the required plugins.
 pub fn with_engine_plugins(mut description: NodeDescription) -> NodeDescription {
     let plugin = |&(kind, name): &(&str, &str)| PluginDescription {
         r#type: kind.to_owned(),

@@ -26,8 +26,8 @@ pub enum Assignments {
     Incremental(Vec<AssignmentChange>),
 }
 
-/// Runs tasks. The session calls one method at a time. They must not block: start the work, and report its result
-/// later.
+/// Runs tasks. The session calls one method at a time. They must not block: start the work, and
+/// report its result later.
 pub trait Executor: Send + Sync + 'static {
     /// The node's description, without the TLS information, which the agent adds.
     fn describe(&self) -> NodeDescription;
@@ -42,8 +42,8 @@ pub trait Executor: Send + Sync + 'static {
         let _ = keys;
     }
 
-    /// New assignments. Report task statuses to `reporter` at any time. The last status of each task is sent again
-    /// after a new registration.
+    /// New assignments. Report task statuses to `reporter` at any time. The last status of each
+    /// task is sent again after a new registration.
     fn assign(&self, assignments: Assignments, reporter: &Reporter);
 
     /// A session has started. All reported statuses are sent again.
@@ -62,8 +62,9 @@ pub trait Executor: Send + Sync + 'static {
     /// A manager has answered a heartbeat.
     fn heartbeat_answered(&self) {}
 
-    /// The selected logs of this node's tasks. Without `follow`, the stream ends after the existing lines. With
-    /// `follow`, it continues, including later tasks, until it is dropped. Each message names this node in its context.
+    /// The selected logs of this node's tasks. Without `follow`, the stream ends after the existing
+    /// lines. With `follow`, it continues, including later tasks, until it is dropped. Each message
+    /// names this node in its context.
     fn logs(
         &self,
         selector: &LogSelector,

@@ -4,18 +4,20 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use skep_proto::swarmkit::{NodeRole, NodeTlsInfo, SessionMessage, issuance_status};
 
-/// Handles the managers' instructions about this node's identity. Called from the session: must not block.
+/// Handles the managers' instructions about this node's identity. Called from the session: must not
+/// block.
 pub trait IdentityEvents: Send + Sync + 'static {
     /// The trusted root and the certificate's issuer, for the node description.
     fn tls_info(&self) -> Option<NodeTlsInfo>;
 
-    /// Resolves when [`IdentityEvents::tls_info`] has changed since the call, so that managers are told at once. Safe
-    /// to drop.
+    /// Resolves when [`IdentityEvents::tls_info`] has changed since the call, so that managers are
+    /// told at once. Safe to drop.
     fn tls_changed(&self) -> BoxFuture<'_, ()> {
         Box::pin(std::future::pending())
     }
 
-    /// The cluster has a new root (exact PEM bytes). Trust it only if this node's certificate is valid under it.
+    /// The cluster has a new root (exact PEM bytes). Trust it only if this node's certificate is
+    /// valid under it.
     fn root_changed(&self, root_pem: Bytes);
 
     /// The node was given this role. Renew the certificate until it has the role.

@@ -1,9 +1,11 @@
-//! The worker side of the protocol: a session with a manager, heartbeats, assignments, and status reports.
+//! The worker side of the protocol: a session with a manager, heartbeats, assignments, and status
+//! reports.
 //!
-//! An [`Agent`] finds a manager through a [`Connector`], registers, and serves the session until it breaks; then it
-//! reconnects with growing delays. An [`Executor`] runs the tasks, and [`IdentityEvents`] handles a new root, role or
-//! certificate. The agent itself decides nothing about either. An agent is a single future, so a process can run
-//! thousands: a [`Fleet`] does, each with its own identity and a simulating executor.
+//! An [`Agent`] finds a manager through a [`Connector`], registers, and serves the session until it
+//! breaks; then it reconnects with growing delays. An [`Executor`] runs the tasks, and
+//! [`IdentityEvents`] handles a new root, role or certificate. The agent itself decides nothing
+//! about either. An agent is a single future, so a process can run thousands: a [`Fleet`] does,
+//! each with its own identity and a simulating executor.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

@@ -1,13 +1,13 @@
-//! The lifecycle of a task on its node: the next step, and the result of a failure. Pure; the executor decides what a
-//! step does and how long it takes.
+//! The lifecycle of a task on its node: the next step, and the result of a failure. Pure; the
+//! executor decides what a step does and how long it takes.
 //!
 //! ```text
 //! ASSIGNED → ACCEPTED → PREPARING → READY → STARTING → RUNNING → COMPLETE
 //!                                     │ waits here until the desired state is RUNNING
 //! ```
 //!
-//! A failure before STARTING leads to REJECTED, a later one to FAILED. A task that must stop changes to SHUTDOWN from
-//! any state that is not final. States never go back.
+//! A failure before STARTING leads to REJECTED, a later one to FAILED. A task that must stop
+//! changes to SHUTDOWN from any state that is not final. States never go back.
 
 use skep_proto::swarmkit::TaskState;
 

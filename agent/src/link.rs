@@ -1,6 +1,8 @@
-//! A node's links to all managers. They carry its usage reports, and the managers' calls to its containers.
+//! A node's links to all managers. They carry its usage reports, and the managers' calls to its
+//! containers.
 //!
-//! A link depends neither on the session nor on the leader, so any manager reaches the node directly.
+//! A link depends neither on the session nor on the leader, so any manager reaches the node
+//! directly.
 
 use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
@@ -25,7 +27,8 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 /// The delay for a stock or older manager, which may be replaced.
 const UNSUPPORTED_DELAY: Duration = Duration::from_secs(30);
 
-/// Answers a call of the manager at an address, to which the link has this channel. The future is dropped when the call is over.
+/// Answers a call of the manager at an address, to which the link has this channel. The future is
+/// dropped when the call is over.
 pub type Answer = Arc<dyn Fn(NodeCommand, &str, Channel) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// What the links of a node use.
@@ -41,7 +44,8 @@ pub struct LinkConfig {
     pub seed: u64,
 }
 
-/// Keeps a link to each of the managers. One that leaves the list loses its link and its calls. Safe to drop.
+/// Keeps a link to each of the managers. One that leaves the list loses its link and its calls.
+/// Safe to drop.
 pub async fn run(mut managers: watch::Receiver<Vec<Remote>>, config: LinkConfig) {
     let mut links = BTreeMap::new();
     managers.mark_changed();

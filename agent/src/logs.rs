@@ -30,11 +30,12 @@ const LISTEN_INTERVAL: Duration = Duration::from_secs(1);
 const LISTEN_INTERVAL_MAX: Duration = Duration::from_secs(32);
 /// Maximum concurrent subscriptions. Further readers get nothing from this node.
 const SUBSCRIPTIONS_MAX: usize = 128;
-/// Maximum lines per message: enough to be efficient, and with lines of 16 KiB still below the managers' limit of 4
-/// MiB.
+/// Maximum lines per message: enough to be efficient, and with lines of 16 KiB still below the
+/// managers' limit of 4 MiB.
 const LINES_PER_MESSAGE_MAX: usize = 128;
 
-/// Serves subscriptions for as long as it is polled. Safe to drop: readers are told that the node is gone.
+/// Serves subscriptions for as long as it is polled. Safe to drop: readers are told that the node
+/// is gone.
 pub(crate) async fn serve(executor: &dyn Executor, channel: Channel) -> Infallible {
     let mut interval = LISTEN_INTERVAL;
     loop {
@@ -115,8 +116,8 @@ fn publish(
     send(client, id, Messages(messages)).boxed()
 }
 
-/// The messages of a subscription. A named type, because the compiler cannot prove that a call with the bare stream is
-/// `Send`.
+/// The messages of a subscription. A named type, because the compiler cannot prove that a call with
+/// the bare stream is `Send`.
 struct Messages(BoxStream<'static, PublishLogsMessage>);
 
 impl Stream for Messages {

@@ -1,5 +1,5 @@
-//! Saves the known managers across restarts in `state.json`: an array of `{"node_id", "addr"}`, the same format as
-//! stock nodes use.
+//! Saves the known managers across restarts in `state.json`: an array of `{"node_id", "addr"}`, the
+//! same format as stock nodes use.
 
 use std::{
     fs::{self, File},
@@ -78,7 +78,8 @@ pub fn save(path: &Path, remotes: &[Remote]) -> Result<(), RememberError> {
     fs::rename(&aside, path).map_err(failed)
 }
 
-/// Writes the list whenever it changes, for as long as it is polled. Safe to drop: a write in progress is completed.
+/// Writes the list whenever it changes, for as long as it is polled. Safe to drop: a write in
+/// progress is completed.
 pub async fn keep(path: PathBuf, remotes: Arc<Remotes>) {
     let mut lists = remotes.watch();
     loop {

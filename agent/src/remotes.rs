@@ -8,11 +8,13 @@ use serde::{Deserialize, Serialize};
 use skep_proto::swarmkit::WeightedPeer;
 use tokio::sync::watch;
 
-/// Weight of a manager that worked, and, negated, of one that failed. Lists sent by managers use the same value.
+/// Weight of a manager that worked, and, negated, of one that failed. Lists sent by managers use
+/// the same value.
 pub const OBSERVED_WEIGHT: i64 = 10;
 /// Maximum absolute weight, so that a long-lived manager does not become the only choice.
 const WEIGHT_MAX: i64 = 1 << 8;
-/// A manager that has failed has one lot in the draw, and the others so many for each unit of weight, as in SwarmKit.
+/// A manager that has failed has one lot in the draw, and the others so many for each unit of
+/// weight, as in SwarmKit.
 const LOTS_PER_WEIGHT: u64 = 1_000;
 /// More than any raft group has; longer lists are truncated.
 const REMOTES_MAX: usize = 64;
@@ -26,7 +28,8 @@ pub struct Remote {
     pub addr: String,
 }
 
-/// The known managers, each with a weight: half of it is the last observation, half the previous weight.
+/// The known managers, each with a weight: half of it is the last observation, half the previous
+/// weight.
 #[derive(Debug)]
 pub struct Remotes {
     known: Mutex<Known>,
@@ -53,7 +56,8 @@ impl Remotes {
         self.changed.subscribe()
     }
 
-    /// Replaces the list by one from a manager. Managers that stay keep half of their weight. An empty list is ignored.
+    /// Replaces the list by one from a manager. Managers that stay keep half of their weight. An
+    /// empty list is ignored.
     pub fn replace(&self, managers: &[WeightedPeer]) {
         let named: Vec<_> = managers
             .iter()
@@ -95,7 +99,8 @@ impl Remotes {
         }
     }
 
-    /// Chooses a random manager, preferring reliable ones. One that has only failed keeps a small chance.
+    /// Chooses a random manager, preferring reliable ones. One that has only failed keeps a small
+    /// chance.
     pub fn choose(&self) -> Option<Remote> {
         let mut known = self.known.lock();
         let Known { weights, rng } = &mut *known;

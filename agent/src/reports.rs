@@ -12,8 +12,8 @@ use skep_proto::{
 };
 use tokio::sync::Notify;
 
-/// Maximum statuses per call: far below the managers' limit of 4 MiB, and enough to start all of a node's tasks at
-/// once.
+/// Maximum statuses per call: far below the managers' limit of 4 MiB, and enough to start all of a
+/// node's tasks at once.
 const REPORTS_PER_CALL_MAX: usize = 1_000;
 
 /// Accepts task statuses from an executor. Clones share them. Holds at most one status per task.
@@ -69,7 +69,8 @@ impl Reporter {
         self.inner.news.notify_one();
     }
 
-    /// Waits for unsent statuses and takes them. If sending fails, call [`Reporter::mark_all_unsent`].
+    /// Waits for unsent statuses and takes them. If sending fails, call
+    /// [`Reporter::mark_all_unsent`].
     pub(crate) async fn next(&self) -> Vec<TaskStatusUpdate> {
         loop {
             let updates = self.take();

@@ -25,8 +25,8 @@ use crate::{
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often the description is looked at.
 pub(crate) const DESCRIBE_INTERVAL: Duration = Duration::from_secs(20);
-/// Maximum message size. The first set of assignments has all secrets and configs of the node's tasks in one message,
-/// with up to 1 MiB each.
+/// Maximum message size. The first set of assignments has all secrets and configs of the node's
+/// tasks in one message, with up to 1 MiB each.
 const MESSAGE_MAX_BYTES: usize = 256 << 20;
 /// Minimum heartbeat interval; a shorter one from a manager is ignored.
 const PERIOD_MIN: Duration = Duration::from_millis(10);

@@ -23,7 +23,8 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-/// Runs nothing, like the executor that it wraps, under a name that can change; takes down what it is told.
+/// Runs nothing, like the executor that it wraps, under a name that can change; takes down what it
+/// is told.
 #[derive(Default)]
 struct Recorder {
     hostname: Mutex<String>,

@@ -1,8 +1,8 @@
-//! The caller of a request: set by the gateway from the connection and the metadata, read by services from the
-//! request's extensions.
+//! The caller of a request: set by the gateway from the connection and the metadata, read by
+//! services from the request's extensions.
 //!
-//! A `Caller` in the extensions is authenticated and authorized for the method. Services only check rules specific to
-//! the method, such as that a worker may only report about itself.
+//! A `Caller` in the extensions is authenticated and authorized for the method. Services only check
+//! rules specific to the method, such as that a worker may only report about itself.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -14,12 +14,13 @@ pub const MANAGER_UNIT: &str = "swarm-manager";
 /// How a caller was authenticated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CallerKind {
-    /// Not authenticated: no certificate, or one that is not accepted here. May only call methods that are open to
-    /// everyone.
+    /// Not authenticated: no certificate, or one that is not accepted here. May only call methods
+    /// that are open to everyone.
     Anonymous,
     /// By the certificate of the connection.
     Certificate,
-    /// By another manager of this cluster, which has verified the caller's certificate and forwarded the call.
+    /// By another manager of this cluster, which has verified the caller's certificate and
+    /// forwarded the call.
     Forwarded {
         /// The node id of that manager.
         by: Arc<str>,
@@ -35,10 +36,11 @@ pub struct Caller {
     pub node_id: Arc<str>,
     /// The O of the certificate; empty for an anonymous caller.
     pub cluster_id: Arc<str>,
-    /// The OUs of the certificate, in order. Use [`Caller::is_manager`] and [`Caller::is_worker`] to check roles.
+    /// The OUs of the certificate, in order. Use [`Caller::is_manager`] and [`Caller::is_worker`]
+    /// to check roles.
     pub units: Arc<[String]>,
-    /// `ip:port` of the caller, as seen by the manager that received the call first. On the control socket: the address
-    /// that this node advertises.
+    /// `ip:port` of the caller, as seen by the manager that received the call first. On the control
+    /// socket: the address that this node advertises.
     pub remote_addr: Arc<str>,
     /// How the caller was authenticated.
     pub kind: CallerKind,

@@ -1,7 +1,8 @@
-//! Tells a service at once that the caller of a stream is gone: its process died, or it left for another manager.
+//! Tells a service at once that the caller of a stream is gone: its process died, or it left for
+//! another manager.
 //!
-//! The request of each call with a streaming response has an [`OnDisconnect`] in its extensions, also if another manager
-//! forwarded the call. A service registers a callback before it answers:
+//! The request of each call with a streaming response has an [`OnDisconnect`] in its extensions,
+//! also if another manager forwarded the call. A service registers a callback before it answers:
 //!
 //! ```
 //! # use skep_api::{Disconnect, OnDisconnect};
@@ -16,9 +17,10 @@
 //! # }
 //! ```
 //!
-//! The callback runs at most once, and not if the service ended the stream. It must not block. It costs no task, and
-//! nothing while the stream is open. A node that registers again, with a new connection, may do so before the end of the
-//! old one is noticed, so the callback should know which stream it belongs to.
+//! The callback runs at most once, and not if the service ended the stream. It must not block. It
+//! costs no task, and nothing while the stream is open. A node that registers again, with a new
+//! connection, may do so before the end of the old one is noticed, so the callback should know
+//! which stream it belongs to.
 
 use std::{
     pin::Pin,
@@ -42,10 +44,11 @@ use crate::caller::{Caller, CallerKind};
 pub enum Disconnect {
     /// The caller, which was connected to this manager.
     Caller,
-    /// The manager that forwarded the call ended it, and is still connected: the caller is gone from there, or that
-    /// manager is stopping.
+    /// The manager that forwarded the call ended it, and is still connected: the caller is gone
+    /// from there, or that manager is stopping.
     Forwarded,
-    /// The connection of the manager that forwarded the call broke. The caller may be well, and looks for another manager.
+    /// The connection of the manager that forwarded the call broke. The caller may be well, and
+    /// looks for another manager.
     Forwarder,
 }
 
@@ -75,7 +78,8 @@ impl OnDisconnect {
 pub(crate) struct ConnectionState(Arc<AtomicBool>);
 
 impl ConnectionState {
-    /// The peer closed the connection, or it broke. Set before HTTP/2 knows, and so before any stream ends for it.
+    /// The peer closed the connection, or it broke. Set before HTTP/2 knows, and so before any
+    /// stream ends for it.
     pub fn close(&self) {
         self.0.store(true, Relaxed);
     }

@@ -1,21 +1,22 @@
-//! File descriptor limits: raises the process limit, and reserves some descriptors from remote connections.
+//! File descriptor limits: raises the process limit, and reserves some descriptors from remote
+//! connections.
 //!
-//! Each connection takes a descriptor. If workers used all of them, the operator could not connect, the log could not
-//! create a file, and other managers could not be called.
+//! Each connection takes a descriptor. If workers used all of them, the operator could not connect,
+//! the log could not create a file, and other managers could not be called.
 
 use std::{io, os::fd::AsRawFd};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Descriptors reserved for everything but remote connections: the control socket, log and snapshots, connections to
-/// other managers.
+/// Descriptors reserved for everything but remote connections: the control socket, log and
+/// snapshots, connections to other managers.
 const RESERVED: u64 = 256;
 
 /// If the limit is low, reserve only one in this many.
 const RESERVED_ONE_IN: u64 = 4;
 
-/// Raises this process's limit to the allowed maximum. Shells and service managers set 1,024 by default, for old
-/// programs. Returns the new limit; `None` means unlimited.
+/// Raises this process's limit to the allowed maximum. Shells and service managers set 1,024 by
+/// default, for old programs. Returns the new limit; `None` means unlimited.
 pub fn raise() -> io::Result<Option<u64>> {
     let limit = getrlimit(Resource::Nofile);
     if limit.current != limit.maximum {
@@ -24,8 +25,8 @@ pub fn raise() -> io::Result<Option<u64>> {
     Ok(limit.maximum)
 }
 
-/// Whether a connection uses a reserved descriptor. The system assigns the lowest free number, so all lower ones are in
-/// use then.
+/// Whether a connection uses a reserved descriptor. The system assigns the lowest free number, so
+/// all lower ones are in use then.
 pub(crate) fn is_reserved(connection: &impl AsRawFd) -> bool {
     let number = u64::try_from(connection.as_raw_fd()).unwrap_or_default();
     getrlimit(Resource::Nofile).current.is_some_and(|limit| number >= unreserved(limit))

@@ -10,13 +10,14 @@ use skep_proto::swarmkit::{
 };
 use tonic::{Request, Response, Status, async_trait};
 
-/// Checked by other managers before they add this one to the group or vote for it. Serving as soon as the remote
-/// listener is up, before this manager is a member.
+/// Checked by other managers before they add this one to the group or vote for it. Serving as soon
+/// as the remote listener is up, before this manager is a member.
 pub const RAFT: &str = "Raft";
-/// Checked by the leader before it adds a manager as a learner: all members must know learners. Earlier versions and stock
-/// managers do not know this name.
+/// Checked by the leader before it adds a manager as a learner: all members must know learners.
+/// Earlier versions and stock managers do not know this name.
 pub const LEARNERS: &str = "skep.v1.RaftLearners";
-/// Checked before the write of a user who is no administrator: all members must enforce the rights of users.
+/// Checked before the write of a user who is no administrator: all members must enforce the rights
+/// of users.
 pub const USERS: &str = "skep.v1.Users";
 /// The whole manager.
 pub const OVERALL: &str = "";
@@ -30,7 +31,8 @@ pub struct Health {
 }
 
 impl Health {
-    /// For the remote listener: `"Raft"`, `"skep.v1.RaftLearners"`, `"skep.v1.Users"` and `""`, all serving.
+    /// For the remote listener: `"Raft"`, `"skep.v1.RaftLearners"`, `"skep.v1.Users"` and `""`, all
+    /// serving.
     pub fn remote() -> Self {
         Self::of([(RAFT, true), (LEARNERS, true), (USERS, true), (OVERALL, true)])
     }

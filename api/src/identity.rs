@@ -1,4 +1,5 @@
-//! What the gateway needs from the node: its identity, its TLS configuration, and the removed nodes.
+//! What the gateway needs from the node: its identity, its TLS configuration, and the removed
+//! nodes.
 
 use std::sync::Arc;
 
@@ -11,7 +12,8 @@ pub struct OwnIdentity {
     pub cluster_id: Arc<str>,
     /// The OUs.
     pub units: Arc<[String]>,
-    /// `host:port` of this node: the advertised address, else the listen address, else `127.0.0.1:0`.
+    /// `host:port` of this node: the advertised address, else the listen address, else
+    /// `127.0.0.1:0`.
     pub addr: Arc<str>,
 }
 
@@ -28,11 +30,11 @@ impl IdentitySource for Arc<OwnIdentity> {
     }
 }
 
-/// Provides the TLS configuration for the next handshake, so that certificates and roots can be replaced while the
-/// listener runs.
+/// Provides the TLS configuration for the next handshake, so that certificates and roots can be
+/// replaced while the listener runs.
 pub trait ServerTls: Send + Sync + 'static {
-    /// The current configuration: optional client certificates, `h2` only, no session resumption. `None` before the
-    /// node has a certificate.
+    /// The current configuration: optional client certificates, `h2` only, no session resumption.
+    /// `None` before the node has a certificate.
     fn server_config(&self) -> Option<Arc<rustls::ServerConfig>>;
 }
 
@@ -41,7 +43,7 @@ pub trait Blacklist: Send + Sync + 'static {
     /// Whether the node was removed. Called for every remote request: must not block.
     fn is_removed(&self, node_id: &str) -> bool;
 
-    /// Whether the node is a worker now, whatever its certificate says; a demoted manager may keep its old one. Called
-    /// for every remote request that requires a manager: must not block.
+    /// Whether the node is a worker now, whatever its certificate says; a demoted manager may keep
+    /// its old one. Called for every remote request that requires a manager: must not block.
     fn is_demoted(&self, node_id: &str) -> bool;
 }

@@ -1,11 +1,12 @@
 //! A manager's listeners, its gateway, and its connections to other managers.
 //!
-//! Incoming: [`listener`] accepts connections and identifies the caller. [`Gateway`] authorizes each call and either
-//! passes it to a local service or forwards it to the leader ([`gateway`]). [`routes`] is the table of which service is
-//! available where. Outgoing: [`ChannelPool`] holds connections to other managers.
+//! Incoming: [`listener`] accepts connections and identifies the caller. [`Gateway`] authorizes
+//! each call and either passes it to a local service or forwards it to the leader ([`gateway`]).
+//! [`routes`] is the table of which service is available where. Outgoing: [`ChannelPool`] holds
+//! connections to other managers.
 //!
-//! This crate does not depend on the store or the raft node. What it needs from them is defined by the traits in
-//! [`identity`] and [`leader`].
+//! This crate does not depend on the store or the raft node. What it needs from them is defined by
+//! the traits in [`identity`] and [`leader`].
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

@@ -1,8 +1,8 @@
 //! The metadata of forwarded calls. Keys have underscores, like SwarmKit's.
 //!
-//! For a caller without a certificate, the values are blank but present. If they were missing, the leader would
-//! attribute the call to the forwarding manager, and would for example renew that manager's certificate instead of the
-//! caller's.
+//! For a caller without a certificate, the values are blank but present. If they were missing, the
+//! leader would attribute the call to the forwarding manager, and would for example renew that
+//! manager's certificate instead of the caller's.
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
@@ -21,8 +21,8 @@ pub const REMOTE_ADDR: HeaderName = HeaderName::from_static("remote_addr");
 /// Set by a forwarding manager, so that the call is forwarded only once.
 pub const REDIRECT: HeaderName = HeaderName::from_static("redirect");
 
-/// Headers that belong to the connection or its encoding, not to the call. `grpc-encoding` and `grpc-accept-encoding`
-/// are kept, because they describe the forwarded frames.
+/// Headers that belong to the connection or its encoding, not to the call. `grpc-encoding` and
+/// `grpc-accept-encoding` are kept, because they describe the forwarded frames.
 fn is_reserved(name: &HeaderName) -> bool {
     const KEPT: [&str; 2] = ["grpc-encoding", "grpc-accept-encoding"];
     let hop = [
@@ -58,8 +58,9 @@ pub struct Claim {
     pub remote_addr: String,
 }
 
-/// Reads the claim of a request. As in SwarmKit, there is one only if `forwarded_cert` has exactly one value, which is
-/// `true`. [`authorize`](crate::gateway::authorize()) decides whether to trust it.
+/// Reads the claim of a request. As in SwarmKit, there is one only if `forwarded_cert` has exactly
+/// one value, which is `true`. [`authorize`](crate::gateway::authorize()) decides whether to trust
+/// it.
 pub fn claim(headers: &HeaderMap) -> Option<Claim> {
     let mut values = headers.get_all(FORWARDED).iter();
     if values.next()?.as_bytes() != b"true" || values.next().is_some() {
@@ -120,8 +121,8 @@ pub fn redirects(headers: &HeaderMap) -> Option<String> {
     (!values.is_empty()).then(|| format!("[{}]", values.join(" ")))
 }
 
-/// A text that is not a valid header value is sent blank. The leader then rejects the call instead of trusting part of
-/// it.
+/// A text that is not a valid header value is sent blank. The leader then rejects the call instead
+/// of trusting part of it.
 fn value(text: &str) -> HeaderValue {
     HeaderValue::from_str(text).unwrap_or_else(|_| HeaderValue::from_static(""))
 }

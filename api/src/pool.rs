@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
-/// Maximum addresses. A group has few managers; more are addresses from join requests, and the least recently used is
-/// dropped first.
+/// Maximum addresses. A group has few managers; more are addresses from join requests, and the
+/// least recently used is dropped first.
 pub const ADDRESSES_MAX: usize = 256;
 
 /// Idle time after which a connection is closed. Its manager has probably left.
@@ -25,8 +25,8 @@ pub enum DialError {
     },
 }
 
-/// Creates channels that connect on first use and reconnect after a failure, always with the current certificate and
-/// roots.
+/// Creates channels that connect on first use and reconnect after a failure, always with the
+/// current certificate and roots.
 pub trait Dial: Send + Sync + 'static {
     /// A channel to the manager at `addr`, `host:port`. Does no I/O and does not block.
     fn dial(&self, addr: &str) -> Result<Channel, DialError>;
@@ -64,12 +64,14 @@ impl ChannelPool {
         Ok(channel)
     }
 
-    /// A separate channel, for what must neither block the calls on the shared one nor wait behind them.
+    /// A separate channel, for what must neither block the calls on the shared one nor wait behind
+    /// them.
     pub fn apart(&self, addr: &str) -> Result<Channel, DialError> {
         self.dial.dial(addr)
     }
 
-    /// Drops the connection to an address, because its manager has left or the connection failed. Open calls continue.
+    /// Drops the connection to an address, because its manager has left or the connection failed.
+    /// Open calls continue.
     pub fn forget(&self, addr: &str) {
         self.channels.remove(addr);
     }

@@ -1,7 +1,8 @@
 //! How managers tell another one that it was removed. There are two things that may be meant:
 //!
-//! - Its **member** was removed from the raft group: code `NOT_FOUND` **and** exactly this text. It stops and gives up its
-//!   raft state. Created and recognized only here, because a manager that receives it by mistake destroys its state.
+//! - Its **member** was removed from the raft group: code `NOT_FOUND` **and** exactly this text. It
+//!   stops and gives up its raft state. Created and recognized only here, because a manager that
+//!   receives it by mistake destroys its state.
 //! - Its **node** was removed from the cluster: every call is refused with the same words. See
 //!   [`RefusalReason`](crate::raft_transport::RefusalReason) for what follows from that.
 
@@ -12,7 +13,8 @@ const TEXT: &str = "raft: member was removed from the cluster";
 /// What every refusal of a removed node says of it (SwarmKit's text).
 pub const NODE_REMOVED: &str = "was removed from swarm";
 
-/// The error for a sender in the list of removed members. Never use it for one that is merely unknown.
+/// The error for a sender in the list of removed members. Never use it for one that is merely
+/// unknown.
 pub(crate) fn signal() -> Status {
     Status::not_found(TEXT)
 }

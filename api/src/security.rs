@@ -10,13 +10,14 @@ use crate::{
     pool::{Dial, DialError},
 };
 
-/// A protocol name that managers offer after `h2`, and no server chooses. It tells them from workers before the handshake,
-/// and proves nothing.
+/// A protocol name that managers offer after `h2`, and no server chooses. It tells them from
+/// workers before the handshake, and proves nothing.
 pub(crate) const MANAGER_ALPN: &[u8] = b"skep-manager";
 /// The same for the connections of the raft transport, which offer both.
 pub(crate) const RAFT_ALPN: &[u8] = b"skep-raft";
 
-/// Marks a worker's connection for the data of one call to a container. It gets large flow control windows.
+/// Marks a worker's connection for the data of one call to a container. It gets large flow control
+/// windows.
 pub const BULK_ALPN: &[u8] = b"skep-bulk";
 
 impl ServerTls for SecurityConfig {
@@ -32,7 +33,8 @@ impl Dial for SecurityConfig {
     }
 }
 
-/// The same for the raft transport: see [`RemoteListener::with_raft_runtime`](crate::RemoteListener::with_raft_runtime).
+/// The same for the raft transport: see
+/// [`RemoteListener::with_raft_runtime`](crate::RemoteListener::with_raft_runtime).
 pub struct RaftDial(pub SecurityConfig);
 
 impl Dial for RaftDial {

@@ -1,5 +1,5 @@
-//! Splits and reassembles snapshots that are too large for one message. Each part is the whole message with a slice of
-//! the snapshot's data. The format is SwarmKit's.
+//! Splits and reassembles snapshots that are too large for one message. Each part is the whole
+//! message with a slice of the snapshot's data. The format is SwarmKit's.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
@@ -14,8 +14,8 @@ use crate::MAX_MESSAGE_BYTES;
 /// Maximum size of a reassembled snapshot. A hundred thousand tasks need about a tenth of it.
 pub const SNAPSHOT_BYTES_MAX: usize = 1024 * 1024 * 1024;
 
-/// Splits a message so that no encoded part exceeds [`MAX_MESSAGE_BYTES`]. Any message other than a snapshot is one
-/// part. The data is not copied.
+/// Splits a message so that no encoded part exceeds [`MAX_MESSAGE_BYTES`]. Any message other than a
+/// snapshot is one part. The data is not copied.
 pub fn split(mut message: raftpb::Message) -> Vec<StreamRaftMessageRequest> {
     let whole = StreamRaftMessageRequest { message: Some(message.clone()) };
     let size = whole.encoded_len();
@@ -25,8 +25,8 @@ pub fn split(mut message: raftpb::Message) -> Vec<StreamRaftMessageRequest> {
         return vec![whole];
     }
     let head = size - data.len();
-    // No node creates messages with megabytes besides the data. Should one exist, parts of one byte are slow but not
-    // lost.
+    // No node creates messages with megabytes besides the data. Should one exist, parts of one byte
+    // are slow but not lost.
     let part_bytes = MAX_MESSAGE_BYTES.saturating_sub(head).max(1);
     (0..data.len())
         .step_by(part_bytes)
@@ -49,7 +49,8 @@ pub struct Assembly {
 }
 
 impl Assembly {
-    /// Adds the next part. All parts of a snapshot have the same index; other messages have one part only.
+    /// Adds the next part. All parts of a snapshot have the same index; other messages have one
+    /// part only.
     pub fn push(&mut self, part: StreamRaftMessageRequest) -> Result<(), Status> {
         let message = part
             .message
@@ -140,7 +141,8 @@ mod tests {
         let sizes: Vec<_> = parts.iter().map(|part| part.encoded_len()).collect();
         assert_eq!(sizes.len(), 3);
         assert!(sizes.iter().all(|size| *size <= MAX_MESSAGE_BYTES), "{sizes:?}");
-        // SwarmKit subtracts the size of the whole message's head, so a part may be a few bytes below the limit.
+        // SwarmKit subtracts the size of the whole message's head, so a part may be a few bytes
+        // below the limit.
         assert!(sizes[0] > MAX_MESSAGE_BYTES - 16, "{sizes:?}");
         assert!(join(parts).expect("whole") == message);
     }

@@ -42,7 +42,8 @@ pub fn caller(
     })
 }
 
-/// The subject of a verified certificate as text, such as `CN=alice, O=ops`; `None` if it cannot be parsed.
+/// The subject of a verified certificate as text, such as `CN=alice, O=ops`; `None` if it cannot be
+/// parsed.
 pub fn certificate_subject(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     Some(parsed.subject().to_string())

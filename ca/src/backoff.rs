@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// How the delay grows: it starts at `first`, and each further failure doubles it and adds `increment`, up to `max`.
+/// How the delay grows: it starts at `first`, and each further failure doubles it and adds
+/// `increment`, up to `max`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Policy {
     /// The delay after one failure.
@@ -11,7 +12,8 @@ pub struct Policy {
     pub increment: Duration,
     /// The longest delay.
     pub max: Duration,
-    /// The fraction of a delay that is random, from 0 to 1. It keeps nodes that failed together from retrying together.
+    /// The fraction of a delay that is random, from 0 to 1. It keeps nodes that failed together
+    /// from retrying together.
     pub jitter: f64,
 }
 

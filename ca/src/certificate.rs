@@ -40,8 +40,8 @@ pub enum CertificateError {
     Malformed(String),
 }
 
-/// A certificate with the fields that this crate uses. Names and keys are raw DER, which is compared and copied, never
-/// re-encoded.
+/// A certificate with the fields that this crate uses. Names and keys are raw DER, which is
+/// compared and copied, never re-encoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
     /// The certificate itself.

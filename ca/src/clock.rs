@@ -10,7 +10,8 @@ use rustls::time_provider::TimeProvider;
 use rustls_pki_types::UnixTime;
 use tokio::{sync::watch, time::Instant};
 
-/// Maximum time until [`Clock::sleep_until`] checks the clock again, to notice a system clock that was set forward.
+/// Maximum time until [`Clock::sleep_until`] checks the clock again, to notice a system clock that
+/// was set forward.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A wall clock. Clones share the same time.
@@ -44,7 +45,8 @@ impl Clock {
         Clock(Source::Shifted(Arc::new(watch::Sender::new(offset))))
     }
 
-    /// A clock that reads the time from a function. It must run at the pace of tokio's timers, and may jump.
+    /// A clock that reads the time from a function. It must run at the pace of tokio's timers, and
+    /// may jump.
     pub fn from_fn(now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Clock {
         Clock(Source::Function(Arc::new(now)))
     }
@@ -59,7 +61,8 @@ impl Clock {
         }
     }
 
-    /// The time that has passed since an instant at which this clock showed `then`, whether or not it was set since.
+    /// The time that has passed since an instant at which this clock showed `then`, whether or not
+    /// it was set since.
     pub fn elapsed(&self, then: SystemTime, instant: Instant) -> Duration {
         match &self.0 {
             Source::Manual(now) => now.borrow().duration_since(then).unwrap_or_default(),
@@ -94,7 +97,8 @@ impl Clock {
         }
     }
 
-    /// Resolves after `duration`, also if the system clock is set back meanwhile. [`Clock::advance`] counts. Safe to drop.
+    /// Resolves after `duration`, also if the system clock is set back meanwhile.
+    /// [`Clock::advance`] counts. Safe to drop.
     pub async fn sleep(&self, duration: Duration) {
         match &self.0 {
             Source::System | Source::Function(_) => tokio::time::sleep(duration).await,
@@ -125,7 +129,8 @@ impl ClockChange {
             ClockChange::Time(receiver) => receiver.changed().await,
         };
         if changed.is_err() {
-            // No one can change the clock any more. Unreachable while `self.0`, which holds the sender, exists.
+            // No one can change the clock any more. Unreachable while `self.0`, which holds the
+            // sender, exists.
             std::future::pending::<()>().await;
         }
     }

@@ -1,4 +1,5 @@
-//! gRPC channels over this crate's TLS, because tonic's own TLS does not support a verifier that reloads itself.
+//! gRPC channels over this crate's TLS, because tonic's own TLS does not support a verifier that
+//! reloads itself.
 //!
 //! TCP detects unresponsive peers: see [`tcp_timeout`].
 
@@ -19,8 +20,8 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::{distrust, tcp_timeout, tls::PeerName};
 
-/// Timeout of a TCP connection including its TLS handshake. Short, because managers are near and the caller has others
-/// to try.
+/// Timeout of a TCP connection including its TLS handshake. Short, because managers are near and
+/// the caller has others to try.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a manager's first bytes are waited for.
@@ -28,13 +29,14 @@ const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Flow control window of a stream.
 const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
-/// Flow control window of a connection. Much larger than a stream's, because a manager forwards the streams of
-/// thousands of workers over one connection, and a few that are not read must not block the others.
+/// Flow control window of a connection. Much larger than a stream's, because a manager forwards the
+/// streams of thousands of workers over one connection, and a few that are not read must not block
+/// the others.
 const CONNECTION_WINDOW_BYTES: u32 = 64 * 1024 * 1024;
 
-/// Maximum cancelled calls that may still be answered. A follower forwards the calls of thousands of workers over one
-/// connection, and all time out if the leader does not answer for a while. With a lower limit, their late answers would
-/// close the connection, and with it all other calls.
+/// Maximum cancelled calls that may still be answered. A follower forwards the calls of thousands
+/// of workers over one connection, and all time out if the leader does not answer for a while. With
+/// a lower limit, their late answers would close the connection, and with it all other calls.
 const CANCELLED_CALLS_MAX: usize = 65_536;
 /// How long such answers are tolerated.
 const CANCELLED_CALLS_KEPT: Duration = Duration::from_secs(30);
@@ -78,7 +80,8 @@ impl Dial {
         connecting.await.map_err(|source| ConnectError::Connect { addr: addr.to_owned(), source })
     }
 
-    /// A channel to `HOST:PORT` that connects on first use, and reconnects when the connection was lost.
+    /// A channel to `HOST:PORT` that connects on first use, and reconnects when the connection was
+    /// lost.
     pub fn connect_lazy(&self, addr: &str) -> Result<Channel, ConnectError> {
         Ok(endpoint(addr)?.connect_with_connector_lazy(self.connector(addr)))
     }
@@ -119,9 +122,9 @@ impl Dial {
     }
 }
 
-/// Waits until the manager has accepted this node's certificate. With TLS 1.3 the handshake ends here before that, and
-/// what fails then would look like any broken connection. HTTP/2 servers send their settings unasked; if one does not,
-/// the connection is used all the same.
+/// Waits until the manager has accepted this node's certificate. With TLS 1.3 the handshake ends
+/// here before that, and what fails then would look like any broken connection. HTTP/2 servers send
+/// their settings unasked; if one does not, the connection is used all the same.
 async fn accepted(stream: &mut TlsStream<Stream>) -> io::Result<()> {
     match tokio::time::timeout(FIRST_BYTES_TIMEOUT, stream.fill_buf()).await {
         Ok(Ok([])) => Err(io::Error::new(
@@ -133,7 +136,8 @@ async fn accepted(stream: &mut TlsStream<Stream>) -> io::Result<()> {
     }
 }
 
-/// A plaintext channel to a control socket, connected on first use. The socket is protected by its file mode.
+/// A plaintext channel to a control socket, connected on first use. The socket is protected by its
+/// file mode.
 pub fn unix(path: &Path) -> Channel {
     let path: PathBuf = path.to_owned();
     let connector = tower::service_fn(move |_: Uri| {
@@ -143,7 +147,8 @@ pub fn unix(path: &Path) -> Channel {
     Endpoint::from_static("http://control.sock").connect_with_connector_lazy(connector)
 }
 
-/// A channel to a control socket that accepts TLS only, like SwarmKit's. No certificate is verified.
+/// A channel to a control socket that accepts TLS only, like SwarmKit's. No certificate is
+/// verified.
 pub fn unix_tls(path: &Path) -> Channel {
     let path: PathBuf = path.to_owned();
     let tls = crate::tls::unverified_client_config();

@@ -1,5 +1,5 @@
-//! Former public names of this crate, so that programs written against them still compile. The modules re-export them under
-//! their former paths.
+//! Former public names of this crate, so that programs written against them still compile. The
+//! modules re-export them under their former paths.
 
 use std::time::SystemTime;
 

@@ -1,10 +1,10 @@
 //! Connections that fail because one side does not trust the root CA of the other's certificate.
 //!
-//! Every node that a swarm still has takes part in a rotation of its root. So this happens to a node that was removed
-//! before it had a certificate of the new root, and retries do not help it.
+//! Every node that a swarm still has takes part in a rotation of its root. So this happens to a
+//! node that was removed before it had a certificate of the new root, and retries do not help it.
 //!
-//! Errors of a connection pass through libraries that keep only their text. So the text says all, and is what an error is
-//! recognized by.
+//! Errors of a connection pass through libraries that keep only their text. So the text says all,
+//! and is what an error is recognized by.
 
 use std::{error::Error, io};
 
@@ -43,7 +43,8 @@ impl Distrust {
         use AlertDescription::{BadCertificate, DecryptError, UnknownCA};
         use CertificateError::{BadSignature, UnknownIssuer};
         match error {
-            // The roots of all swarms have one name, so it is mostly the signature that does not match.
+            // The roots of all swarms have one name, so it is mostly the signature that does not
+            // match.
             rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature) => {
                 Some(Distrust::Manager)
             }

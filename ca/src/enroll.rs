@@ -1,5 +1,6 @@
-//! Obtains a node's certificate: downloads the root that the join token pins, requests a certificate, and waits for it.
-//! A renewal is the same request, authenticated by the current certificate instead of a token.
+//! Obtains a node's certificate: downloads the root that the join token pins, requests a
+//! certificate, and waits for it. A renewal is the same request, authenticated by the current
+//! certificate instead of a token.
 
 use std::{sync::Arc, time::Duration};
 
@@ -33,15 +34,16 @@ const POLL_BACKOFF_MIN: Duration = Duration::from_secs(1);
 const POLL_BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// Consecutive calls without an answer before another manager is asked.
 const UNANSWERED_MAX: u32 = 2;
-/// Polls that show the certificate of another request. The first ones may come from a manager that lags.
+/// Polls that show the certificate of another request. The first ones may come from a manager that
+/// lags.
 const ANSWERS_TO_ANOTHER_MAX: u32 = 3;
 /// Attempts per request. After that the caller's own backoff applies.
 const ISSUE_ATTEMPTS: usize = 5;
 
 /// Provides connections to managers.
 pub trait Managers: Send + Sync + 'static {
-    /// A channel to a manager, with this TLS configuration and name. Alternates between managers if there are several.
-    /// Unless `remote_only` is set, it may be this node's own control socket.
+    /// A channel to a manager, with this TLS configuration and name. Alternates between managers if
+    /// there are several. Unless `remote_only` is set, it may be this node's own control socket.
     fn channel(
         &self,
         tls: Arc<ClientConfig>,
@@ -105,8 +107,8 @@ pub enum DownloadError {
     Root(#[from] RootError),
 }
 
-/// Downloads the root without verifying the manager. Its digest must match the one in the join token; without one, any
-/// root is trusted. Five attempts, two seconds apart. Safe to drop.
+/// Downloads the root without verifying the manager. Its digest must match the one in the join
+/// token; without one, any root is trusted. Five attempts, two seconds apart. Safe to drop.
 pub async fn download_root(
     managers: &dyn Managers,
     expected: Option<RootDigest>,
@@ -186,8 +188,9 @@ pub struct Enrolled {
     pub kek: Kek,
 }
 
-/// Requests a node's first certificate with a join token. Resolves when it is issued, which may take as long as the CA
-/// needs; drop the future to cancel. A node object created for it then stays pending in the cluster.
+/// Requests a node's first certificate with a join token. Resolves when it is issued, which may
+/// take as long as the CA needs; drop the future to cancel. A node object created for it then stays
+/// pending in the cluster.
 pub async fn join(
     managers: &dyn Managers,
     root: &RootCa,
@@ -211,8 +214,8 @@ pub async fn join(
     .await
 }
 
-/// Requests a replacement for the current certificate, with a new key. The caller stores and activates it. Safe to
-/// drop.
+/// Requests a replacement for the current certificate, with a new key. The caller stores and
+/// activates it. Safe to drop.
 pub async fn renew(
     managers: &dyn Managers,
     security: &SecurityConfig,
@@ -247,7 +250,8 @@ async fn obtain(
     Ok(Enrolled { credentials, kek })
 }
 
-/// Sends the request. If a manager is unreachable or stopping, another one is tried. A rejection is final.
+/// Sends the request. If a manager is unreachable or stopping, another one is tried. A rejection is
+/// final.
 async fn issue(
     managers: &dyn Managers,
     dial: &DialOptions,
@@ -278,7 +282,8 @@ async fn issue(
     }
 }
 
-/// Polls until the certificate for exactly this request is issued. Fails when another request has taken its place.
+/// Polls until the certificate for exactly this request is issued. Fails when another request has
+/// taken its place.
 async fn wait_for(
     managers: &dyn Managers,
     dial: &DialOptions,
@@ -331,8 +336,8 @@ async fn wait_for(
     }
 }
 
-/// Requests the cluster's unlock key for a new manager before its key is written, so that the key is never stored in
-/// plain text in a locked cluster. Workers' keys are not encrypted.
+/// Requests the cluster's unlock key for a new manager before its key is written, so that the key
+/// is never stored in plain text in a locked cluster. Workers' keys are not encrypted.
 async fn unlock_key(
     managers: &dyn Managers,
     root: &RootCa,

@@ -9,7 +9,8 @@ pub fn chain(error: &(dyn Error + 'static)) -> String {
     with_causes(error.to_string(), error.source())
 }
 
-/// The text of a failed call: a manager's answer, or why there is none. A broken connection alone is a "transport error".
+/// The text of a failed call: a manager's answer, or why there is none. A broken connection alone
+/// is a "transport error".
 pub fn of_call(status: &Status) -> String {
     with_causes(status.message().to_owned(), status.source())
 }

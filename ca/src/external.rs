@@ -1,4 +1,5 @@
-//! Client for external CAs: the CFSSL protocol, JSON over HTTPS, authenticated by the manager's certificate.
+//! Client for external CAs: the CFSSL protocol, JSON over HTTPS, authenticated by the manager's
+//! certificate.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -147,16 +148,16 @@ enum Unusable {
 }
 
 impl ExternalCas {
-    /// The external CAs at `urls`. Their certificates must be signed by `root`; this manager authenticates with its
-    /// current node certificate.
+    /// The external CAs at `urls`. Their certificates must be signed by `root`; this manager
+    /// authenticates with its current node certificate.
     pub fn new(urls: Vec<String>, root: &RootCa, security: &SecurityConfig) -> ExternalCas {
         let clock = security.clock().clone();
         let tls = client_config(root, &security.credentials(), &clock);
         ExternalCas { urls, tls, root: root.clone(), clock }
     }
 
-    /// Requests a node certificate from each external CA in turn until one signs it. Returns a PEM chain that is valid
-    /// under the root. Safe to drop.
+    /// Requests a node certificate from each external CA in turn until one signs it. Returns a PEM
+    /// chain that is valid under the root. Safe to drop.
     pub async fn issue(&self, csr: &Csr, identity: Identity) -> Result<Bytes, ExternalError> {
         let public_key = csr.public_key().map_err(|error| ExternalError::Refused {
             url: String::new(),
@@ -193,8 +194,8 @@ impl ExternalCas {
         self.first_that_signs(&request, check).await
     }
 
-    /// Requests a cross-signature of a new root from the current root's external CA. `key` is the new root's key.
-    /// Returns PEM. Safe to drop.
+    /// Requests a cross-signature of a new root from the current root's external CA. `key` is the
+    /// new root's key. Returns PEM. Safe to drop.
     pub async fn cross_sign(
         &self,
         root: &Certificate,
@@ -224,8 +225,8 @@ impl ExternalCas {
         self.first_that_signs(&request, check).await
     }
 
-    /// Whether one of the external CAs is reachable and its certificate is signed by the root. Otherwise returns the
-    /// last error.
+    /// Whether one of the external CAs is reachable and its certificate is signed by the root.
+    /// Otherwise returns the last error.
     pub async fn check_reachable(&self) -> Result<(), ExternalError> {
         let mut last = ExternalError::NoUrls;
         for url in &self.urls {

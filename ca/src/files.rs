@@ -46,7 +46,8 @@ pub enum RootFileError {
 pub struct CertificateFolder(PathBuf);
 
 impl CertificateFolder {
-    /// The folder in a node's state folder. Created, with access for its owner only, on the first write.
+    /// The folder in a node's state folder. Created, with access for its owner only, on the first
+    /// write.
     pub fn below(state: &Path) -> CertificateFolder {
         CertificateFolder(state.join("certificates"))
     }
@@ -84,8 +85,8 @@ impl CertificateFolder {
         self.write_public(&self.root(), root.pem())
     }
 
-    /// Removes the folder, so that the node can join again. It is renamed first, so that a crash leaves all of it or
-    /// nothing.
+    /// Removes the folder, so that the node can join again. It is renamed first, so that a crash
+    /// leaves all of it or nothing.
     pub fn clear(&self) -> Result<(), FileError> {
         let aside = self.0.with_extension("removed");
         let unless_absent = |result: io::Result<()>| match result {

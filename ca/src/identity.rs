@@ -102,7 +102,8 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Reads the identity from a certificate, without verifying it; TLS has done that for a peer's certificate.
+    /// Reads the identity from a certificate, without verifying it; TLS has done that for a peer's
+    /// certificate.
     pub fn from_certificate(certificate: &CertificateDer<'_>) -> Result<Identity, IdentityError> {
         let (_, parsed) = X509Certificate::from_der(certificate)
             .map_err(|error| IdentityError::Malformed(error.to_string()))?;

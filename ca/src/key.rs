@@ -68,8 +68,8 @@ impl NodeKey {
         Ok(NodeKey { pkcs8: Arc::new(pkcs8), signing, public_key })
     }
 
-    /// Parses an unencrypted PEM key: PKCS#8, SEC1 or PKCS#1. Uses the first private key, and skips parameters before
-    /// it.
+    /// Parses an unencrypted PEM key: PKCS#8, SEC1 or PKCS#1. Uses the first private key, and skips
+    /// parameters before it.
     pub fn from_pem(pem: &[u8]) -> Result<NodeKey, KeyError> {
         let blocks = PemBlock::decode_all(pem)?;
         let is_key = |block: &&PemBlock| block.label.ends_with(PKCS8_LABEL);
@@ -127,7 +127,8 @@ impl NodeKey {
         Arc::clone(&self.signing)
     }
 
-    /// Creates a certificate signing request with an empty subject. The CA uses only its public key.
+    /// Creates a certificate signing request with an empty subject. The CA uses only its public
+    /// key.
     pub fn request(&self) -> Result<Csr, KeyError> {
         let info = yasna::construct_der(|writer| {
             writer.write_sequence(|fields| {
@@ -163,12 +164,14 @@ impl NodeKey {
         }))
     }
 
-    /// Signs `SEQUENCE { body, algorithm, signature over body }`, the common structure of certificates and requests.
+    /// Signs `SEQUENCE { body, algorithm, signature over body }`, the common structure of
+    /// certificates and requests.
     pub(crate) fn sign(&self, body: &[u8]) -> Result<Vec<u8>, KeyError> {
         let algorithm = self.signature_algorithm()?;
         let sign = || self.signer()?.sign(body).map_err(|_| KeyError::Provider);
         let mut signature = sign()?;
-        // A simulation cannot seed the provider's random numbers, so they must not decide the size of any message.
+        // A simulation cannot seed the provider's random numbers, so they must not decide the size
+        // of any message.
         let has_fixed_length = skep_host::simulated::current().is_some()
             && self.signer()?.scheme() == SignatureScheme::ECDSA_NISTP256_SHA256;
         while has_fixed_length && signature.len() != P256_SIGNATURE_LEN {
@@ -197,8 +200,8 @@ impl NodeKey {
 
 type Loaded = (Arc<dyn SigningKey>, Arc<[u8]>);
 
-/// Loads a key into the provider, and returns it with its SubjectPublicKeyInfo. The provider rejects RSA keys below
-/// 2048 bits.
+/// Loads a key into the provider, and returns it with its SubjectPublicKeyInfo. The provider
+/// rejects RSA keys below 2048 bits.
 fn load(key: PrivateKeyDer<'_>) -> Result<Loaded, KeyError> {
     let signing =
         provider().key_provider.load_private_key(key.clone_key()).map_err(|_| KeyError::Kind)?;
@@ -229,7 +232,8 @@ pub enum CsrError {
     Signature(#[from] SignatureError),
 }
 
-/// A certificate signing request as PEM. The exact bytes are echoed to the node, which compares them.
+/// A certificate signing request as PEM. The exact bytes are echoed to the node, which compares
+/// them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Csr {
     pem: Bytes,
@@ -308,7 +312,8 @@ mod tests {
             let mut der = block.contents.to_vec();
             der[at] ^= 1;
             let csr = Csr::from_pem(PemBlock::new(CSR_LABEL, der).encode().to_vec().into());
-            // The signature algorithm's name is not signed, and the parser may accept a damaged one.
+            // The signature algorithm's name is not signed, and the parser may accept a damaged
+            // one.
             assert!(csr.public_key().is_err() || csr.public_key().unwrap() == key.public_key());
         }
     }

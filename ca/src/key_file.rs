@@ -1,12 +1,13 @@
 //! A node's certificate and key on disk: `swarm-node.crt` and `swarm-node.key`.
 //!
-//! The key's PEM block has headers for the version of its key-encryption key (KEK), the data keys of the raft log, and
-//! a digest over the whole block, which detects damage. In a locked cluster, the key and the data keys are encrypted
-//! with the unlock key, and a node waits for it at the start.
+//! The key's PEM block has headers for the version of its key-encryption key (KEK), the data keys
+//! of the raft log, and a digest over the whole block, which detects damage. In a locked cluster,
+//! the key and the data keys are encrypted with the unlock key, and a node waits for it at the
+//! start.
 //!
-//! The certificate and key are replaced together, across two files: the new key is written to a temporary file, then
-//! the certificate is replaced, then the key. After a crash in between, the matching key is in one of two files, and
-//! opening finds it.
+//! The certificate and key are replaced together, across two files: the new key is written to a
+//! temporary file, then the certificate is replaced, then the key. After a crash in between, the
+//! matching key is in one of two files, and opening finds it.
 
 mod data_keys;
 mod pbes2;
@@ -104,7 +105,8 @@ pub struct LockedKeyFile {
     next_key: Option<PemBlock>,
 }
 
-/// The key-encryption key, and the version of the cluster object that it came with. The higher version wins.
+/// The key-encryption key, and the version of the cluster object that it came with. The higher
+/// version wins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Kek {
     /// `None` in a cluster that is not locked, and always on workers.
@@ -113,7 +115,8 @@ pub struct Kek {
     pub version: u64,
 }
 
-/// The node's certificate and key, decrypted. Clones share the file. Methods that write block on the disk.
+/// The node's certificate and key, decrypted. Clones share the file. Methods that write block on
+/// the disk.
 #[derive(Clone)]
 pub struct KeyFile {
     folder: CertificateFolder,
@@ -179,8 +182,8 @@ impl KeyFile {
         self.contents.lock().data_keys.clone()
     }
 
-    /// Replaces the certificate and key, and optionally the KEK. Blocks on the disk. A crash leaves the old or the new
-    /// pair.
+    /// Replaces the certificate and key, and optionally the KEK. Blocks on the disk. A crash leaves
+    /// the old or the new pair.
     pub fn replace_credentials(
         &self,
         credentials: Credentials,
@@ -197,9 +200,9 @@ impl KeyFile {
         Ok(())
     }
 
-    /// Encrypts with another KEK, or none, if `kek` is newer than the current one. Returns whether it was. When a
-    /// cluster is locked, the data keys are marked for rotation, because the old ones were stored in plain text. Blocks
-    /// on the disk.
+    /// Encrypts with another KEK, or none, if `kek` is newer than the current one. Returns whether
+    /// it was. When a cluster is locked, the data keys are marked for rotation, because the old
+    /// ones were stored in plain text. Blocks on the disk.
     pub fn rotate_kek(&self, kek: Kek) -> Result<bool, KeyFileError> {
         let mut contents = self.contents.lock();
         if kek.version <= contents.kek.version {
@@ -212,8 +215,8 @@ impl KeyFile {
         Ok(true)
     }
 
-    /// Replaces the data keys; `None` if the raft log was deleted. Durable when it returns; use a new key only after
-    /// that. Blocks on the disk.
+    /// Replaces the data keys; `None` if the raft log was deleted. Durable when it returns; use a
+    /// new key only after that. Blocks on the disk.
     pub fn set_data_keys(&self, data_keys: Option<DataKeys>) -> Result<(), KeyFileError> {
         let mut contents = self.contents.lock();
         let mut next = contents.clone();
@@ -225,13 +228,14 @@ impl KeyFile {
 }
 
 impl LockedKeyFile {
-    /// Decrypts with the cluster's unlock key. [`KeyFileError::InvalidKey`] if it is wrong; may be retried. Blocks on
-    /// the disk.
+    /// Decrypts with the cluster's unlock key. [`KeyFileError::InvalidKey`] if it is wrong; may be
+    /// retried. Blocks on the disk.
     pub fn unlock(&self, key: &UnlockKey) -> Result<KeyFile, KeyFileError> {
         self.open_with(Some(key))
     }
 
-    /// Finds the key that matches the certificate: the current one, or the temporary one that a crash left behind.
+    /// Finds the key that matches the certificate: the current one, or the temporary one that a
+    /// crash left behind.
     fn open_with(&self, kek: Option<&UnlockKey>) -> Result<KeyFile, KeyFileError> {
         let in_place =
             self.key.as_ref().map(|block| self.open_block(block, kek, self.folder.key()));

@@ -1,17 +1,18 @@
-//! Node identity: the cluster's root CA, join tokens, node keys and certificates, and TLS configuration that reloads
-//! itself.
+//! Node identity: the cluster's root CA, join tokens, node keys and certificates, and TLS
+//! configuration that reloads itself.
 //!
-//! A node's permissions follow from its certificate: CN is the node, OU its role, O its cluster. This crate creates,
-//! verifies, stores and renews these certificates, and configures TLS with them. It does not depend on the store or on
-//! raft, and does not decide who may call what.
+//! A node's permissions follow from its certificate: CN is the node, OU its role, O its cluster.
+//! This crate creates, verifies, stores and renews these certificates, and configures TLS with
+//! them. It does not depend on the store or on raft, and does not decide who may call what.
 //!
-//! Entry points: [`RootCa`] signs, [`SecurityConfig`] holds a running node's identity and trust, [`KeyFile`] is the key
-//! on disk, [`enroll`] and [`renewal`] obtain certificates, and [`rotation`] plans a change of the root. [`users`] has
-//! the separate CA and the tokens of people and programs.
+//! Entry points: [`RootCa`] signs, [`SecurityConfig`] holds a running node's identity and trust,
+//! [`KeyFile`] is the key on disk, [`enroll`] and [`renewal`] obtain certificates, and [`rotation`]
+//! plans a change of the root. [`users`] has the separate CA and the tokens of people and programs.
 //!
-//! Modules without I/O, clock or random source: [`token`], [`unlock`], [`identity`], [`pem`], [`rotation`],
-//! [`renewal::schedule`]. Certificates are encoded with a DER writer rather than a certificate builder, because the
-//! issuer's name must be copied byte for byte from whatever CA the operator uses.
+//! Modules without I/O, clock or random source: [`token`], [`unlock`], [`identity`], [`pem`],
+//! [`rotation`], [`renewal::schedule`]. Certificates are encoded with a DER writer rather than a
+//! certificate builder, because the issuer's name must be copied byte for byte from whatever CA the
+//! operator uses.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

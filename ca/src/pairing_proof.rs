@@ -1,4 +1,5 @@
-//! Proof that a daemon controls a Docker Engine: a signature by the engine's node key, which only its machine has.
+//! Proof that a daemon controls a Docker Engine: a signature by the engine's node key, which only
+//! its machine has.
 
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
 
@@ -9,7 +10,8 @@ pub fn sign(engine_key: &NodeKey, daemon: &str, engine: &str) -> Result<Vec<u8>,
     engine_key.signer()?.sign(&statement(daemon, engine)).map_err(|_| KeyError::Provider)
 }
 
-/// Whether the key of the engine's certificate, given as PEM, made the proof. Engines use ECDSA on P-256.
+/// Whether the key of the engine's certificate, given as PEM, made the proof. Engines use ECDSA on
+/// P-256.
 pub fn is_valid(proof: &[u8], engine_certificate: &[u8], daemon: &str, engine: &str) -> bool {
     let chain = Certificate::from_pem(engine_certificate).unwrap_or_default();
     chain.first().is_some_and(|certificate| {
@@ -18,7 +20,8 @@ pub fn is_valid(proof: &[u8], engine_certificate: &[u8], daemon: &str, engine: &
     })
 }
 
-/// The prefix differs from everything else that a node key signs. The daemon's ID makes the proof useless to others.
+/// The prefix differs from everything else that a node key signs. The daemon's ID makes the proof
+/// useless to others.
 fn statement(daemon: &str, engine: &str) -> Vec<u8> {
     format!("skep.v1.Pairing\0{daemon}\0{engine}").into_bytes()
 }

@@ -1,4 +1,5 @@
-//! PEM with RFC 1421 headers, which a node's key file needs for its KEK version and the encrypted raft keys.
+//! PEM with RFC 1421 headers, which a node's key file needs for its KEK version and the encrypted
+//! raft keys.
 //!
 //! Also parses certificate bundles, which have no headers.
 
@@ -61,7 +62,8 @@ impl PemBlock {
         }
     }
 
-    /// Parses all blocks of a text, in order, and skips text around them. [`PemError::Empty`] if there is none.
+    /// Parses all blocks of a text, in order, and skips text around them. [`PemError::Empty`] if
+    /// there is none.
     pub fn decode_all(text: &[u8]) -> Result<Vec<PemBlock>, PemError> {
         if text.len() > PEM_LEN_MAX {
             return Err(PemError::TooLong(text.len()));
@@ -79,7 +81,8 @@ impl PemBlock {
     /// Encodes the block: sorted headers, an empty line, and lines of 64 characters.
     pub fn encode(&self) -> Zeroizing<Vec<u8>> {
         let encoded = Zeroizing::new(BASE64.encode(&*self.contents));
-        // Reserve space for everything, so that no outgrown buffer with key material is left unwiped.
+        // Reserve space for everything, so that no outgrown buffer with key material is left
+        // unwiped.
         let headers: usize = self.headers.iter().map(|(k, v)| k.len() + v.len() + 3).sum();
         let lines = encoded.len() + encoded.len() / LINE_LEN + 2;
         let mut text =

@@ -4,13 +4,14 @@ use std::sync::{Arc, OnceLock};
 
 use rustls::{CipherSuite, crypto::CryptoProvider};
 
-/// The process's provider (aws-lc-rs). It also becomes rustls's default on first use, so that other libraries use it
-/// too.
+/// The process's provider (aws-lc-rs). It also becomes rustls's default on first use, so that other
+/// libraries use it too.
 pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: OnceLock<Arc<CryptoProvider>> = OnceLock::new();
     let own = PROVIDER.get_or_init(|| {
         let mut own = rustls::crypto::aws_lc_rs::default_provider();
-        // The first choice of Docker Engines too. It is as strong as the P-256 keys, and processors compute its hash.
+        // The first choice of Docker Engines too. It is as strong as the P-256 keys, and processors
+        // compute its hash.
         own.cipher_suites
             .sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
         // Keep an existing default: only the embedding program can have set it.

@@ -1,7 +1,7 @@
 //! Certificate renewal: the loop that requests a node's next certificate, and its schedule.
 //!
-//! It renews on schedule, on request (when the CA is rotated), and until the certificate has the role that the node was
-//! given. A new certificate is stored before it is used.
+//! It renews on schedule, on request (when the CA is rotated), and until the certificate has the
+//! role that the node was given. A new certificate is stored before it is used.
 
 pub mod schedule;
 
@@ -78,9 +78,9 @@ impl Renewals {
     }
 }
 
-/// Renews the node's certificate for as long as it is polled. Failures are logged and retried. If the future is dropped
-/// during a renewal, the new certificate may be on disk but not in use; a restart loads it. Without a key file, the
-/// identity exists in memory only.
+/// Renews the node's certificate for as long as it is polled. Failures are logged and retried. If
+/// the future is dropped during a renewal, the new certificate may be on disk but not in use; a
+/// restart loads it. Without a key file, the identity exists in memory only.
 pub async fn run(
     security: SecurityConfig,
     key_file: impl Into<Option<KeyFile>>,
@@ -104,7 +104,8 @@ pub async fn run(
                 0 => {
                     let random = rand::random();
                     let wait = schedule::until_renewal(not_before, not_after, now, random);
-                    // Not `sleep`: a clock that jumped since `now` was read would add its jump to the wait.
+                    // Not `sleep`: a clock that jumped since `now` was read would add its jump to
+                    // the wait.
                     security.clock().sleep_until(now + wait).await;
                 }
                 _ => security.clock().sleep(backoff.delay(rand::random())).await,
@@ -135,7 +136,8 @@ pub async fn run(
     }
 }
 
-/// Renews once: gets a new key and certificate, stores them (if there is a key file), and activates them.
+/// Renews once: gets a new key and certificate, stores them (if there is a key file), and activates
+/// them.
 pub async fn renew(
     security: &SecurityConfig,
     key_file: Option<&KeyFile>,
@@ -171,8 +173,8 @@ pub enum AdoptRootError {
     File(#[from] FileError),
 }
 
-/// Adopts the root announced by a manager, if it differs from the current one and this node's certificate is valid
-/// under it. Returns whether it did. Blocks on the disk.
+/// Adopts the root announced by a manager, if it differs from the current one and this node's
+/// certificate is valid under it. Returns whether it did. Blocks on the disk.
 pub fn adopt_root(
     security: &SecurityConfig,
     folder: &CertificateFolder,

@@ -90,7 +90,8 @@ pub enum VerifyError {
     Untrusted(String),
 }
 
-/// A cluster's root CA. The bundle's bytes are kept and served unchanged, because join tokens contain their digest.
+/// A cluster's root CA. The bundle's bytes are kept and served unchanged, because join tokens
+/// contain their digest.
 #[derive(Clone)]
 pub struct RootCa {
     pem: Bytes,
@@ -118,8 +119,9 @@ impl RootCa {
         root.with_signer(signer, now)
     }
 
-    /// Loads a root from its PEM bundle. Each certificate must be a currently valid CA certificate with an accepted key
-    /// and signature (RSA of at least 2048 bits, or ECDSA on P-256, P-384 or P-521; SHA-256 or stronger).
+    /// Loads a root from its PEM bundle. Each certificate must be a currently valid CA certificate
+    /// with an accepted key and signature (RSA of at least 2048 bits, or ECDSA on P-256, P-384 or
+    /// P-521; SHA-256 or stronger).
     pub fn from_pem(pem: Bytes, now: SystemTime) -> Result<RootCa, RootError> {
         let certificates = Certificate::from_pem(&pem)?;
         let mut trust = RootCertStore::empty();
@@ -149,8 +151,9 @@ impl RootCa {
         Ok(RootCa { pem, digest, certificates: certificates.into(), trust, verifier, signer: None })
     }
 
-    /// Loads the root from the cluster object, with its signer if the key is there. During a rotation, the signer has
-    /// the new root's key, and adds the cross-signed certificate to each chain.
+    /// Loads the root from the cluster object, with its signer if the key is there. During a
+    /// rotation, the signer has the new root's key, and adds the cross-signed certificate to each
+    /// chain.
     pub fn from_cluster(root: &swarmkit::RootCa, now: SystemTime) -> Result<RootCa, RootError> {
         let trusted = RootCa::from_pem(root.ca_cert.clone(), now)?;
         let (certificate, key, intermediates) = match &root.root_rotation {
@@ -196,8 +199,9 @@ impl RootCa {
         self.signer.as_deref()
     }
 
-    /// Issues a certificate for the key of the request. Returns a PEM chain of the certificate and the signer's
-    /// intermediates. It is valid from an hour ago, for peers with a slow clock, until `lifetime` from now.
+    /// Issues a certificate for the key of the request. Returns a PEM chain of the certificate and
+    /// the signer's intermediates. It is valid from an hour ago, for peers with a slow clock, until
+    /// `lifetime` from now.
     pub fn issue(
         &self,
         csr: &Csr,
@@ -223,7 +227,8 @@ impl RootCa {
         Ok(chain)
     }
 
-    /// Verifies a chain, leaf first: it must lead to this root through its intermediates, and be valid now.
+    /// Verifies a chain, leaf first: it must lead to this root through its intermediates, and be
+    /// valid now.
     pub fn verify(&self, chain: &[Certificate], now: SystemTime) -> Result<(), VerifyError> {
         let (leaf, intermediates) = chain.split_first().ok_or(VerifyError::Empty)?;
         let intermediates: Vec<_> = intermediates.iter().map(|c| c.der.clone()).collect();
@@ -234,7 +239,8 @@ impl RootCa {
             .map_err(|error| VerifyError::Untrusted(error.to_string()))
     }
 
-    /// The certificate that signed the leaf of `chain`: one of its intermediates, or one of this root's.
+    /// The certificate that signed the leaf of `chain`: one of its intermediates, or one of this
+    /// root's.
     pub fn issuer_of<'a>(&'a self, chain: &'a [Certificate]) -> Option<&'a Certificate> {
         let (leaf, intermediates) = chain.split_first()?;
         intermediates

@@ -1,8 +1,9 @@
 //! Root rotation: plans a change of the cluster's CA settings, and tracks a rotation's progress.
 //!
-//! These are pure decisions about the cluster object. The caller contacts external CAs and writes to the store. During
-//! a rotation, nodes still trust the old root. Certificates signed by the new key include a copy of the new root that
-//! the old one has signed, so every node can verify them at all times.
+//! These are pure decisions about the cluster object. The caller contacts external CAs and writes
+//! to the store. During a rotation, nodes still trust the old root. Certificates signed by the new
+//! key include a copy of the new root that the old one has signed, so every node can verify them at
+//! all times.
 
 mod plan;
 mod progress;

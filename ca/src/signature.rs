@@ -1,5 +1,5 @@
-//! The accepted signatures and keys: RSA of at least 2048 bits, and ECDSA on P-256, P-384 and P-521, each with SHA-256,
-//! SHA-384 or SHA-512.
+//! The accepted signatures and keys: RSA of at least 2048 bits, and ECDSA on P-256, P-384 and
+//! P-521, each with SHA-256, SHA-384 or SHA-512.
 
 use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use x509_parser::{

@@ -1,23 +1,24 @@
 //! Timeouts of TCP connections between nodes, to detect peers that lost power or network.
 //!
-//! By default the system retransmits for a quarter of an hour at growing intervals. A connection that survived an
-//! interruption of one minute would then take another minute to recover. With a short timeout it is closed early, and
-//! the next call opens a new one.
+//! By default the system retransmits for a quarter of an hour at growing intervals. A connection
+//! that survived an interruption of one minute would then take another minute to recover. With a
+//! short timeout it is closed early, and the next call opens a new one.
 //!
-//! TCP does this instead of HTTP/2 pings, because Go peers close connections that ping more often than every five
-//! minutes.
+//! TCP does this instead of HTTP/2 pings, because Go peers close connections that ping more often
+//! than every five minutes.
 
 use std::{io, time::Duration};
 
 use tokio::net::TcpStream;
 
-/// Maximum time until sent data is acknowledged. Allows several retransmissions over a slow and lossy connection.
+/// Maximum time until sent data is acknowledged. Allows several retransmissions over a slow and
+/// lossy connection.
 pub const UNACKED_MAX: Duration = Duration::from_secs(15);
 
 /// Time without traffic before the first keepalive probe …
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
-/// … and between further ones. Several must fit into [`UNACKED_MAX`], which counts from the last traffic, or one lost
-/// packet would end the connection.
+/// … and between further ones. Several must fit into [`UNACKED_MAX`], which counts from the last
+/// traffic, or one lost packet would end the connection.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Sets the timeouts of a connection: see the module.

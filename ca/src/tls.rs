@@ -1,8 +1,9 @@
-//! TLS configuration that reloads itself. Each configuration is built once; every handshake uses the current
-//! certificate, key and roots of its [`SecurityConfig`]. Existing connections are not affected.
+//! TLS configuration that reloads itself. Each configuration is built once; every handshake uses
+//! the current certificate, key and roots of its [`SecurityConfig`]. Existing connections are not
+//! affected.
 //!
-//! Host names and addresses are never verified: a node's identity is in its certificate, and managers' certificates
-//! contain fixed names.
+//! Host names and addresses are never verified: a node's identity is in its certificate, and
+//! managers' certificates contain fixed names.
 
 mod client;
 mod server;
@@ -118,7 +119,8 @@ impl std::fmt::Debug for Credentials {
     }
 }
 
-/// A running node's identity and trusted root. Clones share them. Changes apply to all later handshakes.
+/// A running node's identity and trusted root. Clones share them. Changes apply to all later
+/// handshakes.
 #[derive(Clone)]
 pub struct SecurityConfig {
     inner: Arc<Inner>,
@@ -160,8 +162,9 @@ impl Inner {
 }
 
 impl SecurityConfig {
-    /// Loads an identity. An expired certificate is accepted if it was valid before, so that a node that missed its
-    /// renewal can start and report the problem. Its handshakes fail until the certificate is replaced.
+    /// Loads an identity. An expired certificate is accepted if it was valid before, so that a node
+    /// that missed its renewal can start and report the problem. Its handshakes fail until the
+    /// certificate is replaced.
     pub fn new(
         root: RootCa,
         credentials: Credentials,
@@ -203,7 +206,8 @@ impl SecurityConfig {
         &self.inner.clock
     }
 
-    /// The TLS information for the node description: the trusted root bundle, and the issuer of the certificate.
+    /// The TLS information for the node description: the trusted root bundle, and the issuer of the
+    /// certificate.
     pub fn tls_info(&self) -> NodeTlsInfo {
         self.inner.load().tls_info.clone()
     }
@@ -250,15 +254,16 @@ impl SecurityConfig {
         }
     }
 
-    /// The configuration for listeners: TLS 1.2 and later, ALPN h2, this node's certificate for any requested name,
-    /// optional client certificates. No session resumption, because a resumed session would not be verified again after
-    /// a rotation.
+    /// The configuration for listeners: TLS 1.2 and later, ALPN h2, this node's certificate for any
+    /// requested name, optional client certificates. No session resumption, because a resumed
+    /// session would not be verified again after a rotation.
     pub fn server_config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.server)
     }
 
-    /// The configuration for connections to managers: presents this node's certificate, and verifies the manager's
-    /// under the current root. The caller chooses the name to verify: see [`PeerName`].
+    /// The configuration for connections to managers: presents this node's certificate, and
+    /// verifies the manager's under the current root. The caller chooses the name to verify: see
+    /// [`PeerName`].
     pub fn client_config(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.client)
     }

@@ -1,7 +1,8 @@
-//! Join tokens: `SWMTKN-1-<digest>-<secret>`, and `SWMTKN-2-<0|1>-<digest>-<secret>` for clusters that require FIPS.
+//! Join tokens: `SWMTKN-1-<digest>-<secret>`, and `SWMTKN-2-<0|1>-<digest>-<secret>` for clusters
+//! that require FIPS.
 //!
-//! The digest pins the root that a joining node downloads. The secret determines the node's role. Managers compare
-//! whole token strings and never parse them.
+//! The digest pins the root that a joining node downloads. The secret determines the node's role.
+//! Managers compare whole token strings and never parse them.
 
 use std::{fmt, str::FromStr};
 
@@ -26,7 +27,8 @@ const SECRET_BYTES: usize = 16;
 pub struct RootDigest([u8; 32]);
 
 impl RootDigest {
-    /// Computes the digest. Never normalize the PEM: re-encoding changes the digest and locks out every node.
+    /// Computes the digest. Never normalize the PEM: re-encoding changes the digest and locks out
+    /// every node.
     pub fn of(pem: &[u8]) -> RootDigest {
         let mut bytes = [0; 32];
         bytes.copy_from_slice(digest::digest(&digest::SHA256, pem).as_ref());
@@ -37,7 +39,8 @@ impl RootDigest {
         format!("{:0>DIGEST_LEN$}", base36(&self.0))
     }
 
-    /// The inverse of [`RootDigest::base36`]; `None` if the text is not a 256-bit number of 50 digits.
+    /// The inverse of [`RootDigest::base36`]; `None` if the text is not a 256-bit number of 50
+    /// digits.
     fn from_base36(text: &str) -> Option<RootDigest> {
         if text.len() != DIGEST_LEN {
             return None;
@@ -114,7 +117,8 @@ impl JoinToken {
     }
 }
 
-/// Whether the presented token equals the stored one, in constant time. If no token is stored, none is accepted.
+/// Whether the presented token equals the stored one, in constant time. If no token is stored, none
+/// is accepted.
 pub fn matches(stored: &str, presented: &str) -> bool {
     !stored.is_empty() && bool::from(stored.as_bytes().ct_eq(presented.as_bytes()))
 }

@@ -28,7 +28,8 @@ impl UnlockKey {
         UnlockKey(Secret::random(KEY_LEN))
     }
 
-    /// A key from its raw bytes, as sent by a manager; `None` if they are empty, because the cluster is not locked.
+    /// A key from its raw bytes, as sent by a manager; `None` if they are empty, because the
+    /// cluster is not locked.
     pub fn from_raw(bytes: &[u8]) -> Option<UnlockKey> {
         (!bytes.is_empty()).then(|| UnlockKey(Secret::new(bytes)))
     }

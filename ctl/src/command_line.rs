@@ -20,7 +20,8 @@ pub fn parse(words: impl Iterator<Item = OsString>) -> Result<Arguments, clap::E
     Ok(arguments)
 }
 
-/// Runs a command and all tasks that it spawns on this thread, prints its error, and returns the exit code.
+/// Runs a command and all tasks that it spawns on this thread, prints its error, and returns the
+/// exit code.
 pub fn block_on(command: impl Future<Output = Result<(), Failure>>) -> u8 {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,

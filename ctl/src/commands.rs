@@ -19,8 +19,9 @@ use crate::{completion, dashboard};
 
 /// Manage a swarm through the control socket of a node, or from another machine
 ///
-/// Exit codes: 0 success; 1 failure; 2 usage error; 3 the request was accepted, but did not take effect in time; 4 skep doctor
-/// found problems; 10 a dry run of a stack found changes; 125 skep exec failed itself.
+/// Exit codes: 0 success; 1 failure; 2 usage error; 3 the request was accepted, but did not take
+/// effect in time; 4 skep doctor found problems; 10 a dry run of a stack found changes; 125 skep
+/// exec failed itself.
 #[derive(Debug, Parser)]
 #[command(name = "skep", version, max_term_width = 100, disable_help_flag = true)]
 pub struct Arguments {
@@ -145,7 +146,8 @@ enum Command {
 }
 
 impl Command {
-    /// Whether the command changes the daemon's state, so that the refusal itself says what is wrong with it.
+    /// Whether the command changes the daemon's state, so that the refusal itself says what is
+    /// wrong with it.
     fn is_about_state(&self) -> bool {
         use swarm::Command as Swarm;
         match self {

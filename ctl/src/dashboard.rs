@@ -33,7 +33,8 @@ use crate::{command_line, commands};
   skep dashboard --users-only --url https://swarm.example.org
   skep dashboard --listen 0.0.0.0:8377 --tls-cert c.pem --tls-key k.pem --password-file p")]
 pub struct Dashboard {
-    /// Listen address; other addresses than loopback need TLS or --url, and a password or --users-only
+    /// Listen address; other addresses than loopback need TLS or --url, and a password or
+    /// --users-only
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:8377")]
     listen: SocketAddr,
     /// Offer no actions
@@ -48,7 +49,8 @@ pub struct Dashboard {
     /// Private key of the certificate, in PEM form
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
-    /// File with the password, at least 12 characters; without it, a link that is printed gives access
+    /// File with the password, at least 12 characters; without it, a link that is printed gives
+    /// access
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
     /// Let only users of the swarm sign in, with a token or a provider

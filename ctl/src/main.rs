@@ -5,8 +5,9 @@
 //! `skep-ctl-services`, `-swarm`, `-backup` and `-takeover`, which build on `skep-ctl-operations`
 //! and `skep-ctl-base`.
 //!
-//! Exit codes: 0 success; 1 failure; 2 usage error; 3 the request was accepted, but did not take effect in time;
-//! 4 a diagnosis found problems; 10 a dry run of a stack found changes; 125 `exec` failed itself.
+//! Exit codes: 0 success; 1 failure; 2 usage error; 3 the request was accepted, but did not take
+//! effect in time; 4 a diagnosis found problems; 10 a dry run of a stack found changes; 125 `exec`
+//! failed itself.
 
 #![forbid(unsafe_code)]
 

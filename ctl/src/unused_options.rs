@@ -1,8 +1,10 @@
-//! Options that have no effect in their combination. They only cause a warning, because scripts have them.
+//! Options that have no effect in their combination. They only cause a warning, because scripts
+//! have them.
 
 use clap::{ArgMatches, parser::ValueSource};
 
-/// An option, with the value that it must have, and the options that have no effect beside it. All are named by their IDs.
+/// An option, with the value that it must have, and the options that have no effect beside it. All
+/// are named by their IDs.
 const OVERRIDES: &[(&str, Option<&str>, &[&str])] = &[
     ("quiet", None, &["format"]),
     ("dry_run", None, &["wait", "detach", "deadline", "at_deadline", "max_parallel"]),

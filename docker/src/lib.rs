@@ -1,7 +1,8 @@
 //! Docker's Engine API for a swarm.
 //!
-//! `server` answers HTTP requests with the gRPC services of a manager. The other modules are re-exported from the crates
-//! that it is built on: `skep-shapes`, `skep-client` and `skep-registry`.
+//! `server` answers HTTP requests with the gRPC services of a manager. The other modules are
+//! re-exported from the crates that it is built on: `skep-shapes`, `skep-client` and
+//! `skep-registry`.
 
 #![forbid(unsafe_code)]
 

@@ -1,5 +1,6 @@
-//! `skepd dev`: a cluster on loopback, in one process and a temporary folder. The managers are normal daemons. The
-//! workers join as real ones do, and simulate their tasks. One of them is paired with each manager, as its engine.
+//! `skepd dev`: a cluster on loopback, in one process and a temporary folder. The managers are
+//! normal daemons. The workers join as real ones do, and simulate their tasks. One of them is
+//! paired with each manager, as its engine.
 
 use std::{
     ffi::OsStr,
@@ -170,7 +171,8 @@ async fn member(
     Ok(Member { daemon, control })
 }
 
-/// How `skep` is called here: by its name where a shell finds it, else by its path beside this program.
+/// How `skep` is called here: by its name where a shell finds it, else by its path beside this
+/// program.
 fn command_line() -> String {
     let own = std::env::current_exe().unwrap_or_default();
     called(&own.with_file_name("skep"), &std::env::var_os("PATH").unwrap_or_default())

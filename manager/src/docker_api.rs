@@ -1,4 +1,5 @@
-//! Serves Docker's Engine API: on a unix socket beside the control socket, or at the addresses of `--docker-api`.
+//! Serves Docker's Engine API: on a unix socket beside the control socket, or at the addresses of
+//! `--docker-api`.
 
 mod access;
 mod find_engine;
@@ -263,7 +264,8 @@ async fn serve_all(listeners: Listeners, path: RequestPath, shutdown: Cancellati
     while tasks.join_next().await.is_some() {}
 }
 
-/// The entrance of a TLS connection. Its subject is empty if the certificate, which TLS accepted, cannot be parsed.
+/// The entrance of a TLS connection. Its subject is empty if the certificate, which TLS accepted,
+/// cannot be parsed.
 fn tls_entrance(stream: &TlsStream<TcpStream>) -> Entrance {
     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let subject = certificate.and_then(certificate_subject).unwrap_or_default();

@@ -30,13 +30,14 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
-/// Every thread creates and frees thousands of objects. jemalloc takes an eighth less CPU for that than the C
-/// library, which grows its heaps page by page.
+/// Every thread creates and frees thousands of objects. jemalloc takes an eighth less CPU for that
+/// than the C library, which grows its heaps page by page.
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// How long readiness waits for the node in the state folder. Resuming can depend on other managers.
+/// How long readiness waits for the node in the state folder. Resuming can depend on other
+/// managers.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn main() -> ExitCode {
@@ -73,7 +74,8 @@ fn parse_and_run(activated: &ActivatedSockets) -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    // Two long lists would otherwise keep both threads of a small machine from the heartbeats of workers.
+    // Two long lists would otherwise keep both threads of a small machine from the heartbeats of
+    // workers.
     skep_proto::codec::run_long_messages_with(|work| match Handle::current().runtime_flavor() {
         RuntimeFlavor::MultiThread => tokio::task::block_in_place(work),
         _ => work(),

@@ -20,8 +20,8 @@ pub const DEFAULT_CONTROL: &str = "/run/skep/control.sock";
 
 /// The control plane of a container swarm: manager daemon.
 ///
-/// Without --init or --join the daemon resumes the node in its state folder, or waits for `skep swarm init` or `skep
-/// swarm join`.
+/// Without --init or --join the daemon resumes the node in its state folder, or waits for
+/// `skep swarm init` or `skep swarm join`.
 #[derive(Debug, Parser)]
 #[command(
     name = "skepd",
@@ -54,12 +54,12 @@ pub struct DaemonOptions {
     /// Folder for the node's certificate, keys and raft state.
     #[arg(long, env = "SKEP_STATE_DIR", value_name = "DIR", default_value = DEFAULT_STATE_DIR)]
     pub state_dir: PathBuf,
-    /// Listen address for other nodes [default: 0.0.0.0 and the port that this node had before, else 2377; 2378 if
-    /// 2377 is in use when it joins].
+    /// Listen address for other nodes [default: 0.0.0.0 and the port that this node had before,
+    /// else 2377; 2378 if 2377 is in use when it joins].
     #[arg(long, env = "SKEP_LISTEN", value_name = "ADDR", value_parser = listen)]
     pub listen: Option<SocketAddr>,
-    /// host:port that other nodes reach this one by [default: the listen address, or the address of the interface
-    /// that leads to the manager being joined].
+    /// host:port that other nodes reach this one by [default: the listen address, or the address of
+    /// the interface that leads to the manager being joined].
     #[arg(long, env = "SKEP_ADVERTISE", value_name = "ADDR")]
     pub advertise: Option<String>,
     /// Unix socket for operators, created with mode 0600.
@@ -77,7 +77,8 @@ pub struct DaemonOptions {
     /// Name that this node reports [default: the machine's].
     #[arg(long, env = "SKEP_HOSTNAME", value_name = "NAME")]
     pub hostname: Option<String>,
-    /// Availability of a new node. This daemon runs no tasks itself: it rejects those that it is assigned.
+    /// Availability of a new node. This daemon runs no tasks itself: it rejects those that it is
+    /// assigned.
     #[arg(long, env = "SKEP_AVAILABILITY", value_enum, ignore_case = true, default_value_t = Availability::Drain)]
     pub availability: Availability,
     /// Log format.
@@ -89,7 +90,8 @@ pub struct DaemonOptions {
     /// Initialize a new cluster, unless the state folder already has one.
     #[arg(long, env = "SKEP_INIT", value_parser = BoolishValueParser::new(), conflicts_with = "join")]
     pub init: bool,
-    /// With --init: address pools that networks get their subnets from, in CIDR form [default: 10.0.0.0/8].
+    /// With --init: address pools that networks get their subnets from, in CIDR form [default:
+    /// 10.0.0.0/8].
     #[arg(
         long,
         env = "SKEP_DEFAULT_ADDR_POOL",
@@ -119,8 +121,8 @@ pub struct DaemonOptions {
     /// File with the unlock key, for an unattended start of a locked manager.
     #[arg(long, env = "SKEP_UNLOCK_KEY_FILE", value_name = "F")]
     pub unlock_key_file: Option<PathBuf>,
-    /// Make this manager the only one of its cluster and keep the cluster's objects. For a permanently lost quorum;
-    /// use it for one start only.
+    /// Make this manager the only one of its cluster and keep the cluster's objects. For a
+    /// permanently lost quorum; use it for one start only.
     #[arg(long, env = "SKEP_FORCE_NEW_CLUSTER", value_parser = BoolishValueParser::new(), conflicts_with_all = ["init", "join"])]
     pub force_new_cluster: bool,
 }
@@ -129,12 +131,12 @@ pub struct DaemonOptions {
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Docker API")]
 pub struct DockerOptions {
-    /// Serve Docker's Engine API at unix:///PATH or tcp://HOST:PORT; can be repeated; none turns it off [default:
-    /// docker.sock beside the control socket].
+    /// Serve Docker's Engine API at unix:///PATH or tcp://HOST:PORT; can be repeated; none turns it
+    /// off [default: docker.sock beside the control socket].
     #[arg(long, env = "SKEP_DOCKER_API", value_name = "URL", value_delimiter = ',', value_parser = docker_address)]
     pub docker_api: Vec<DockerAddress>,
-    /// This machine's Docker Engine, which answers at --docker-api all that is not about the swarm: unix:///PATH, auto
-    /// or none. The systemd unit sets auto.
+    /// This machine's Docker Engine, which answers at --docker-api all that is not about the swarm:
+    /// unix:///PATH, auto or none. The systemd unit sets auto.
     #[arg(long, env = "SKEP_ENGINE", value_name = "URL", default_value = "none", value_parser = engine)]
     pub engine: EngineOption,
     /// Make the engine of --engine a worker of the swarm that this daemon is in: true or false.
@@ -147,11 +149,12 @@ pub struct DockerOptions {
         value_parser = BoolishValueParser::new()
     )]
     pub engine_worker: bool,
-    /// What managers may do with the containers of tasks on that engine: all (also exec, cp and port-forward), usage or none.
+    /// What managers may do with the containers of tasks on that engine: all (also exec, cp and
+    /// port-forward), usage or none.
     #[arg(long, env = "SKEP_CONTAINER_ACCESS", value_name = "all|usage|none", default_value = "all", value_parser = container_access)]
     pub container_access: skep_proto::skep::ContainerAccess,
-    /// Group whose members may use the sockets of --docker-api, by name or number [default: the group and mode of the
-    /// engine's socket].
+    /// Group whose members may use the sockets of --docker-api, by name or number [default: the
+    /// group and mode of the engine's socket].
     #[arg(long, env = "SKEP_DOCKER_API_GROUP", value_name = "GROUP")]
     pub docker_api_group: Option<String>,
     /// Certificate of --docker-api tcp://…, as a PEM file.

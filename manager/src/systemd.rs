@@ -76,7 +76,8 @@ impl ActivatedSockets {
         Ok(())
     }
 
-    /// Closes the queued connections, which would otherwise wait for as long as the daemon fails to start.
+    /// Closes the queued connections, which would otherwise wait for as long as the daemon fails to
+    /// start.
     pub fn reject_waiting(&self) {
         for (listener, _) in &self.0 {
             listener.incoming().take(BACKLOG_MAX).map_while(Result::ok).for_each(drop);

@@ -1,5 +1,5 @@
-//! Options of `skepd` that have no effect in their combination. They are only warned of, because a unit file that has
-//! them must keep starting.
+//! Options of `skepd` that have no effect in their combination. They are only warned of, because a
+//! unit file that has them must keep starting.
 
 use crate::options::{DaemonOptions, DockerAddress, EngineOption};
 use skep_node::backup::options::{EVERY_DEFAULT, KEEP_DEFAULT};

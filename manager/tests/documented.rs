@@ -1,5 +1,5 @@
-//! Checks the documentation of the daemon: daemon.md must have every option of `skepd`, metrics.md exactly the
-//! served metrics, and alerts and dashboard may use no others.
+//! Checks the documentation of the daemon: daemon.md must have every option of `skepd`, metrics.md
+//! exactly the served metrics, and alerts and dashboard may use no others.
 
 use std::{collections::BTreeSet, path::Path};
 
@@ -116,7 +116,8 @@ async fn every_served_metric_is_documented() {
     assert!(served.len() > 10, "{text}");
     let undocumented: Vec<_> = served.difference(&documented).collect();
     assert!(undocumented.is_empty(), "docs/metrics.md does not explain {undocumented:?}");
-    // Without tasks there is no line for them; the suffix of an info metric is added when it is written.
+    // Without tasks there is no line for them; the suffix of an info metric is added when it is
+    // written.
     let code = concat!(
         include_str!("../node/src/metrics.rs"),
         include_str!("../services/src/workloads/metrics.rs"),
@@ -153,7 +154,8 @@ fn alerts_fire_when_no_manager_answers() {
     assert!(document("deploy/README.md").contains("job_name: skep\n"));
 }
 
-/// A large cluster with small changes takes a snapshot when its log has grown by a part of the last one.
+/// A large cluster with small changes takes a snapshot when its log has grown by a part of the last
+/// one.
 #[test]
 fn the_alert_for_missing_snapshots_compares_log_and_snapshot() {
     let alerts = document("deploy/monitoring/alerts.yaml");

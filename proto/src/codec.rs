@@ -10,12 +10,14 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
-/// Initial size of a call's buffer. It grows with the message. A stream keeps it until its end, and a manager has two
-/// streams for each worker, so tonic's 8 KiB would be a quarter of a session's memory.
+/// Initial size of a call's buffer. It grows with the message. A stream keeps it until its end, and
+/// a manager has two streams for each worker, so tonic's 8 KiB would be a quarter of a session's
+/// memory.
 const BUFFER_BYTES: usize = 256;
 /// Encoded messages are sent at the latest when there are so many bytes; the same as tonic's.
 const YIELD_BYTES: usize = 32 * 1024;
-/// A larger message takes tens of milliseconds to encode or decode; a list of 100,000 tasks takes a second.
+/// A larger message takes tens of milliseconds to encode or decode; a list of 100,000 tasks takes a
+/// second.
 const SHORT_MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Calls a function that keeps its thread busy for long.
@@ -23,8 +25,8 @@ pub type BlockingRunner = fn(&mut dyn FnMut());
 
 static BLOCKING_RUNNER: OnceLock<BlockingRunner> = OnceLock::new();
 
-/// Has this process encode and decode long messages within `runner`, which lets other tasks go on meanwhile. Only the
-/// program knows whether its runtime allows that. The first call counts.
+/// Has this process encode and decode long messages within `runner`, which lets other tasks go on
+/// meanwhile. Only the program knows whether its runtime allows that. The first call counts.
 pub fn run_long_messages_with(runner: BlockingRunner) {
     BLOCKING_RUNNER.get_or_init(|| runner);
 }

@@ -1,13 +1,14 @@
-//! What happens to managers that do not come back: labels of the cluster and of nodes. Managers and clients use the same.
+//! What happens to managers that do not come back: labels of the cluster and of nodes. Managers and
+//! clients use the same.
 
 use crate::swarmkit::{Node, NodeRole};
 
-/// Label of the cluster: how long a manager must have been unreachable before it is demoted. A duration; 0 or no label for
-/// never.
+/// Label of the cluster: how long a manager must have been unreachable before it is demoted. A
+/// duration; 0 or no label for never.
 pub const DEAD_AFTER_LABEL: &str = "skep.dead-managers.after";
 
-/// Label of a node that the leader has demoted, because it could not be reached. Says for how long. It goes with the next
-/// promotion.
+/// Label of a node that the leader has demoted, because it could not be reached. Says for how long.
+/// It goes with the next promotion.
 pub const DEMOTED_LABEL: &str = "skep.dead-managers.demoted";
 
 /// For how long a node could not be reached before the leader demoted it. `None` if it did not.

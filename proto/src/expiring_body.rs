@@ -1,7 +1,7 @@
 //! A response body that is freed when its reader stalls.
 //!
-//! An HTTP server takes a frame whole, and keeps it until the client has read it. So a long answer is handed over in small
-//! copies, and the rest stays here, where a timer can drop it.
+//! An HTTP server takes a frame whole, and keeps it until the client has read it. So a long answer
+//! is handed over in small copies, and the rest stays here, where a timer can drop it.
 
 use std::{
     pin::Pin,

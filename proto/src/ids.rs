@@ -1,4 +1,5 @@
-//! Object ids: 25 characters of lower-case base 36, stored inline so that index keys are plain copies.
+//! Object ids: 25 characters of lower-case base 36, stored inline so that index keys are plain
+//! copies.
 
 use std::{cmp::Ordering, fmt, str::FromStr};
 
@@ -21,7 +22,8 @@ pub struct InvalidId {
 /// An id of any kind: inline, `Copy`, ordered like its text.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Id {
-    // The text, padded with zeros so that comparing arrays compares texts. The last byte is the length.
+    // The text, padded with zeros so that comparing arrays compares texts. The last byte is the
+    // length.
     bytes: [u8; SIZE],
 }
 
@@ -34,7 +36,8 @@ impl Id {
     /// Upper bound of all ids.
     pub const MAX: Id = Id { bytes: [u8::MAX; SIZE] };
 
-    /// A new random id: 17 random bytes with the top bit set, as a number in base 36, characters 1 to 25 of it.
+    /// A new random id: 17 random bytes with the top bit set, as a number in base 36, characters 1
+    /// to 25 of it.
     pub fn random(rng: &mut (impl RngCore + ?Sized)) -> Id {
         let mut raw = [0u8; 17];
         rng.fill_bytes(&mut raw);
@@ -78,8 +81,8 @@ impl PartialOrd for Id {
     }
 }
 
-/// Compares arrays like texts, one word at a time. Ordered maps spend most of their time here, and most ids differ in
-/// the first word.
+/// Compares arrays like texts, one word at a time. Ordered maps spend most of their time here, and
+/// most ids differ in the first word.
 #[inline]
 pub fn compare(a: &[u8; SIZE], b: &[u8; SIZE]) -> Ordering {
     let words = |bytes: &[u8; SIZE]| -> [u64; SIZE / 8] {

@@ -1,7 +1,7 @@
 //! A message that is shared by many others: stored once and encoded once.
 //!
-//! Every task contains its service's spec. With hundreds of thousands of tasks, that would be most of their memory, and
-//! most of the work to copy, encode and free them.
+//! Every task contains its service's spec. With hundreds of thousands of tasks, that would be most
+//! of their memory, and most of the work to copy, encode and free them.
 
 use std::{
     fmt,
@@ -15,8 +15,8 @@ use prost::{
     encoding::{DecodeContext, WireType},
 };
 
-/// A reference-counted message. Cloning it is O(1), and so is encoding it after the first time. Dereferences to the
-/// message. Modifying it copies the message if it is shared.
+/// A reference-counted message. Cloning it is O(1), and so is encoding it after the first time.
+/// Dereferences to the message. Modifying it copies the message if it is shared.
 #[derive(Default)]
 pub struct Interned<M>(Arc<CachedMessage<M>>);
 
@@ -55,8 +55,8 @@ impl<M: Clone> Interned<M> {
 }
 
 impl<M: Message + Default> Interned<M> {
-    /// Decodes a message and keeps these bytes as its encoding, because another encoder may order the same fields
-    /// differently.
+    /// Decodes a message and keeps these bytes as its encoding, because another encoder may order
+    /// the same fields differently.
     pub fn from_encoded(encoded: &[u8]) -> Result<Interned<M>, DecodeError> {
         let message = M::decode(encoded)?;
         let encoded = OnceLock::from(Bytes::copy_from_slice(encoded));

@@ -2,7 +2,8 @@
 
 use crate::swarmkit::{Task, TaskState};
 
-/// Label of a task that is leaving. The value is the delay. The orchestrator removes the label when that is over.
+/// Label of a task that is leaving. The value is the delay. The orchestrator removes the label when
+/// that is over.
 pub const LEAVING_LABEL: &str = "skep.leaving";
 
 /// The delay of a task that is leaving; `None` for other tasks.

@@ -1,7 +1,8 @@
-//! The wire protocol: messages, clients and server traits of SwarmKit's services and Skep's own; the roles that may
-//! call each method; and object ids.
+//! The wire protocol: messages, clients and server traits of SwarmKit's services and Skep's own;
+//! the roles that may call each method; and object ids.
 //!
-//! The messages are generated from the `.proto` files in this crate; `tests/generated` says how. There is no logic here.
+//! The messages are generated from the `.proto` files in this crate; `tests/generated` says how.
+//! There is no logic here.
 
 #![forbid(unsafe_code)]
 
@@ -33,7 +34,8 @@ pub mod usage;
 
 pub use deprecated::*;
 
-/// The generated modules, nested like their packages, because the generated code refers to them by relative paths.
+/// The generated modules, nested like their packages, because the generated code refers to them by
+/// relative paths.
 #[allow(missing_docs, clippy::all, reason = "generated code")]
 mod generated {
     pub mod docker {
@@ -65,7 +67,8 @@ pub use generated::docker::engine;
 pub use generated::docker::swarmkit::v1 as swarmkit;
 /// The messages of etcd's raft, in its wire format.
 pub use generated::raftpb;
-/// Skep's own package: daemon lifecycle, raft administration, and scheduling explanations and plans.
+/// Skep's own package: daemon lifecycle, raft administration, and scheduling explanations and
+/// plans.
 pub use generated::skep::v1 as skep;
 
 /// All `.proto` files of this crate as an encoded `FileDescriptorSet`, with their options.

@@ -2,7 +2,8 @@
 
 use crate::swarmkit::{Mount, Service, ServiceSpec, TaskSpec, mount::Type, task_spec::Runtime};
 
-/// Label of a service whose tasks may be rebalanced although they have local data. The only value is [`DISPOSABLE`].
+/// Label of a service whose tasks may be rebalanced although they have local data. The only value
+/// is [`DISPOSABLE`].
 pub const LOCAL_DATA_LABEL: &str = "skep.local-data";
 /// A new task does not need the data of the old one.
 pub const DISPOSABLE: &str = "disposable";

@@ -1,4 +1,5 @@
-//! What happens to the tasks of silent nodes: labels of the cluster and of services. Managers and clients use the same.
+//! What happens to the tasks of silent nodes: labels of the cluster and of services. Managers and
+//! clients use the same.
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
@@ -8,10 +9,12 @@ use crate::swarmkit::{Cluster, Node, node_status::State};
 pub const AT_ONCE_LABEL: &str = "skep.lost-nodes.at-once";
 /// Label of the cluster: how many more may follow in a minute. A [`NodeShare`].
 pub const PER_MINUTE_LABEL: &str = "skep.lost-nodes.per-minute";
-/// Label of a service: how long a node must have been down before the service's tasks on it are replaced. A duration.
+/// Label of a service: how long a node must have been down before the service's tasks on it are
+/// replaced. A duration.
 pub const LOST_AFTER_LABEL: &str = "skep.lost-after";
 
-/// Beginning of the status message of a node that is silent, but not declared down, because many are.
+/// Beginning of the status message of a node that is silent, but not declared down, because many
+/// are.
 const HELD_MESSAGE: &str = "heartbeat failure: ";
 
 /// The status message of a node that is silent, and for this reason not declared down.
@@ -89,7 +92,8 @@ impl fmt::Display for NodeShare {
     }
 }
 
-/// How fast silent nodes may be declared down, so that a failure of the network does not move most containers.
+/// How fast silent nodes may be declared down, so that a failure of the network does not move most
+/// containers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LostNodeLimits {
     /// How many at once. `None` is the default.
@@ -99,7 +103,8 @@ pub struct LostNodeLimits {
 }
 
 impl LostNodeLimits {
-    /// The cluster's limits. A label that cannot be read counts as absent; [`read`](Self::read) says why.
+    /// The cluster's limits. A label that cannot be read counts as absent; [`read`](Self::read)
+    /// says why.
     pub fn of(cluster: Option<&Cluster>) -> LostNodeLimits {
         let spec = cluster.and_then(|cluster| cluster.spec.as_ref());
         let Some(annotations) = spec.and_then(|spec| spec.annotations.as_ref()) else {

@@ -1,7 +1,9 @@
-//! Moves of running tasks to other nodes: labels of nodes, tasks and services. Managers and clients use the same.
+//! Moves of running tasks to other nodes: labels of nodes, tasks and services. Managers and clients
+//! use the same.
 //!
-//! A node that is being emptied is paused and has [`DRAIN_LABEL`]. A task that is to move has [`MOVE_LABEL`], and the
-//! task that replaces it has [`MOVED_LABEL`]. Stock managers keep the labels and do nothing about them.
+//! A node that is being emptied is paused and has [`DRAIN_LABEL`]. A task that is to move has
+//! [`MOVE_LABEL`], and the task that replaces it has [`MOVED_LABEL`]. Stock managers keep the
+//! labels and do nothing about them.
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
@@ -16,11 +18,13 @@ use crate::{
 pub const DRAIN_LABEL: &str = "skep.drain";
 /// Label of a task that is to be replaced on another node: a [`TaskMove`].
 pub const MOVE_LABEL: &str = "skep.move";
-/// Label of a task whose move to rebalance was cancelled. The orchestrator removes it together with [`MOVE_LABEL`].
+/// Label of a task whose move to rebalance was cancelled. The orchestrator removes it together with
+/// [`MOVE_LABEL`].
 pub const MOVE_CANCELLED_LABEL: &str = "skep.move-cancelled";
 /// Label of a task that replaces one with [`MOVE_LABEL`]: a [`TaskMove`].
 pub const MOVED_LABEL: &str = "skep.moved";
-/// Label of a service: how many of its tasks may be away at a time because they move, as a number or a share.
+/// Label of a service: how many of its tasks may be away at a time because they move, as a number
+/// or a share.
 pub const MAX_UNAVAILABLE_LABEL: &str = "skep.max-unavailable";
 /// Label of a service: when its tasks are spread evenly again without a request. The only value is
 /// [`REBALANCE_ON_RETURN`].

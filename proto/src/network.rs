@@ -1,4 +1,5 @@
-//! Labels of networks, and the rule for which network is the ingress network. Managers and clients use the same.
+//! Labels of networks, and the rule for which network is the ingress network. Managers and clients
+//! use the same.
 
 use crate::swarmkit::Network;
 

@@ -1,6 +1,6 @@
-//! How full the subnets of a network are, as Docker Engines ask for it since Docker 29: a request for networks carries
-//! the question in `appdata`, and each network that is found the answer in `extra`. Managers that know neither answer with
-//! the network alone.
+//! How full the subnets of a network are, as Docker Engines ask for it since Docker 29: a request
+//! for networks carries the question in `appdata`, and each network that is found the answer in
+//! `extra`. Managers that know neither answer with the network alone.
 
 use std::net::IpAddr;
 
@@ -44,7 +44,8 @@ pub fn answer(subnets: impl IntoIterator<Item = SubnetStatus>) -> Any {
     pack(ANSWER, &Extra { ipam_status: subnets.into_iter().map(ipam_status).collect() })
 }
 
-/// What the `extra` of a network says; nothing if it says something else. Subnets that cannot be read are left out.
+/// What the `extra` of a network says; nothing if it says something else. Subnets that cannot be
+/// read are left out.
 pub fn read_answer(extra: Option<&Any>) -> Result<Option<Vec<SubnetStatus>>, DecodeError> {
     let Some(extra) = unpack::<Extra>(ANSWER, extra)? else { return Ok(None) };
     let status = |status: IpamStatus| {

@@ -1,7 +1,8 @@
-//! Node labels that pair a `skepd` with the Docker Engine of its machine. Managers and clients use the same rules.
+//! Node labels that pair a `skepd` with the Docker Engine of its machine. Managers and clients use
+//! the same rules.
 //!
-//! Both programs have a node and a certificate of their own. Only managers can write labels, so a node cannot forge them,
-//! and stock and older managers preserve them.
+//! Both programs have a node and a certificate of their own. Only managers can write labels, so a
+//! node cannot forge them, and stock and older managers preserve them.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -15,7 +16,8 @@ pub const ENGINE_LABEL: &str = "skep.pair.engine";
 pub const DAEMON_LABEL: &str = "skep.pair.daemon";
 /// On the engine's node: the path of the daemon's socket for Docker's API.
 pub const SOCKET_LABEL: &str = "skep.pair.socket";
-/// On the node of an engine that its daemon made join: as a manager, it would listen on another port than the daemon.
+/// On the node of an engine that its daemon made join: as a manager, it would listen on another
+/// port than the daemon.
 pub const OWN_PORT_LABEL: &str = "skep.pair.own-port";
 /// On the engine's node: `manager` while the daemon has that role.
 pub const ROLE_LABEL: &str = "skep.pair.role";
@@ -24,8 +26,8 @@ pub const IS_LABEL: &str = "skep.pair.is";
 /// `worker` on the nodes that have [`IS_LABEL`].
 pub const IS_NOT_LABEL: &str = "skep.pair.is-not";
 
-/// `worker` on a paired manager that counts as a worker in constraints. The leader sets it if pairing would otherwise
-/// exclude a service from the machine; the operator removes it.
+/// `worker` on a paired manager that counts as a worker in constraints. The leader sets it if
+/// pairing would otherwise exclude a service from the machine; the operator removes it.
 pub const PLACEMENT_ROLE_LABEL: &str = "skep.placement-role";
 
 /// The manager role in labels and constraints.
@@ -94,8 +96,9 @@ pub fn placement_role(node: &Node) -> NodeRole {
     }
 }
 
-/// Why a paired engine cannot become a manager while its daemon is one at `daemon_addr`. By default it would listen on
-/// port 2377, and if the daemon has that port, the engine stays down until it is reset.
+/// Why a paired engine cannot become a manager while its daemon is one at `daemon_addr`. By default
+/// it would listen on port 2377, and if the daemon has that port, the engine stays down until it is
+/// reset.
 pub fn port_conflict(engine: &Node, daemon_addr: &str) -> Option<String> {
     (label(engine, OWN_PORT_LABEL).is_none() && daemon_addr.ends_with(":2377")).then(|| format!(
         "the Docker Engine of node {} cannot become a manager while skepd on its machine uses port 2377; restart that \

@@ -1,7 +1,9 @@
-//! Constraints on `node.role`, and their translation for managers that do not know [pairs](crate::pairing).
+//! Constraints on `node.role`, and their translation for managers that do not know
+//! [pairs](crate::pairing).
 //!
-//! Such a manager sees a manager's engine as a worker. While it could become the leader, the stored constraints name labels
-//! that every manager's node has. The translation is reversible, except for the letter case of the key.
+//! Such a manager sees a manager's engine as a worker. While it could become the leader, the stored
+//! constraints name labels that every manager's node has. The translation is reversible, except for
+//! the letter case of the key.
 
 use crate::{
     pairing::{IS_LABEL, IS_NOT_LABEL, MANAGER, WORKER},

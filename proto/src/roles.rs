@@ -13,7 +13,8 @@ pub enum Permission {
     View,
     /// Read the logs of tasks.
     Logs,
-    /// Run commands in containers, copy their files, and connect to their ports. Operators and deployers lack it.
+    /// Run commands in containers, copy their files, and connect to their ports. Operators and
+    /// deployers lack it.
     Exec,
     /// Scale, restart, promote, run and roll back.
     Operate,

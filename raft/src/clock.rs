@@ -9,13 +9,13 @@ use tokio::time::{Interval, MissedTickBehavior};
 
 /// The source of a node's ticks.
 ///
-/// The node measures time in ticks only: election timeouts, heartbeats, request timeouts. Whoever implements this trait
-/// controls the node's time. A test can skip hours, a simulation can interleave many nodes, and an embedder can use its
-/// own timer wheel.
+/// The node measures time in ticks only: election timeouts, heartbeats, request timeouts. Whoever
+/// implements this trait controls the node's time. A test can skip hours, a simulation can
+/// interleave many nodes, and an embedder can use its own timer wheel.
 pub trait Clock: Send + 'static {
-    /// Returns `Ready` once for each tick that is due. `length` is the current tick length; when it changes
-    /// ([`Settings::tick`](crate::Settings::tick)), the current tick starts over. Polled from one task, also after
-    /// unrelated wake-ups, which must not delay the tick.
+    /// Returns `Ready` once for each tick that is due. `length` is the current tick length; when it
+    /// changes ([`Settings::tick`](crate::Settings::tick)), the current tick starts over. Polled
+    /// from one task, also after unrelated wake-ups, which must not delay the tick.
     fn poll_tick(&mut self, cx: &mut Context<'_>, length: Duration) -> Poll<()>;
 }
 

@@ -1,9 +1,9 @@
 //! Conf changes as encoded in the log, and their translation for the raft library.
 //!
-//! On the wire, type 2 means "update node" and type 3 "add learner". The library reads 2 as "add learner", which would
-//! demote a voter. So the library never sees the types of the wire: an update is passed on as a change of node 0, which it
-//! ignores. Members that do not know type 3 ignore it, and learn of a learner when it becomes a voter, which is an
-//! ordinary addition.
+//! On the wire, type 2 means "update node" and type 3 "add learner". The library reads 2 as "add
+//! learner", which would demote a voter. So the library never sees the types of the wire: an update
+//! is passed on as a change of node 0, which it ignores. Members that do not know type 3 ignore it,
+//! and learn of a learner when it becomes a voter, which is an ordinary addition.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -73,11 +73,12 @@ impl ConfChange {
         })
     }
 
-    /// The change in the library's format. The library's configuration follows the log even if the membership rules
-    /// reject the change, as in SwarmKit: all members must count the same voters.
+    /// The change in the library's format. The library's configuration follows the log even if the
+    /// membership rules reject the change, as in SwarmKit: all members must count the same voters.
     ///
-    /// `is_voter` tells whether a member votes in that configuration. The configuration of a snapshot may be newer than
-    /// the log after it, and a later entry that added a learner must not take the vote from it again.
+    /// `is_voter` tells whether a member votes in that configuration. The configuration of a
+    /// snapshot may be newer than the log after it, and a later entry that added a learner must not
+    /// take the vote from it again.
     pub fn to_raft(&self, is_voter: impl Fn(RaftId) -> bool) -> eraftpb::ConfChange {
         use eraftpb::ConfChangeType as Kind;
         let (kind, raft_id) = match self {

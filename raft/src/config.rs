@@ -10,23 +10,24 @@ pub const PROPOSAL_BYTES_MAX: usize = 3 * 512 * 1024;
 pub struct Config {
     /// The group's tick settings.
     pub timing: Timing,
-    /// Seed of all random choices: election jitter, raft ids, read ids. Random in a daemon, fixed in tests.
+    /// Seed of all random choices: election jitter, raft ids, read ids. Random in a daemon, fixed
+    /// in tests.
     pub seed: u64,
-    /// The address at which peers reach this node. It is sent with each vote request, so that a node that has moved can
-    /// be elected, and can elect others, before the membership has its new address. `None`: peers rely on the
-    /// membership and the transport.
+    /// The address at which peers reach this node. It is sent with each vote request, so that a
+    /// node that has moved can be elected, and can elect others, before the membership has its new
+    /// address. `None`: peers rely on the membership and the transport.
     pub addr: Option<String>,
-    /// Take a snapshot after this many applied entries (SwarmKit: 10,000), if they hold at least half as many bytes as
-    /// the last snapshot.
+    /// Take a snapshot after this many applied entries (SwarmKit: 10,000), if they hold at least
+    /// half as many bytes as the last snapshot.
     pub snapshot_entries: u64,
-    /// … or when the entries applied since the last snapshot hold this many bytes, and at least half as many as the
-    /// last snapshot: entries with many changes are large.
+    /// … or when the entries applied since the last snapshot hold this many bytes, and at least
+    /// half as many as the last snapshot: entries with many changes are large.
     pub snapshot_bytes: u64,
-    /// … or when they hold this many bytes, whatever the size of the last snapshot. Bounds the log in memory and what a
-    /// restart reads.
+    /// … or when they hold this many bytes, whatever the size of the last snapshot. Bounds the log
+    /// in memory and what a restart reads.
     pub log_bytes_max: u64,
-    /// Keep this many entries from before a snapshot in the log (SwarmKit: 500), so that a follower that lags a little
-    /// does not need the whole snapshot …
+    /// Keep this many entries from before a snapshot in the log (SwarmKit: 500), so that a follower
+    /// that lags a little does not need the whole snapshot …
     pub keep_entries: u64,
     /// … up to this many bytes.
     pub keep_bytes: u64,
@@ -51,10 +52,12 @@ impl Config {
     }
 }
 
-/// Settings that can change while a node runs. They come from the replicated state, so all members converge on them.
+/// Settings that can change while a node runs. They come from the replicated state, so all members
+/// converge on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Tick length. The number of ticks per heartbeat and per election timeout is fixed at the start.
+    /// Tick length. The number of ticks per heartbeat and per election timeout is fixed at the
+    /// start.
     pub tick: std::time::Duration,
     /// See [`Timing::pre_vote`].
     pub pre_vote: bool,
@@ -83,8 +86,9 @@ pub enum Start {
     },
     /// Restarts from the existing log.
     Restart,
-    /// Recovers from a permanent loss of quorum: restarts from the existing log as the only member. All others are
-    /// removed for good. Every entry in the log counts as committed, because each may have been acknowledged.
+    /// Recovers from a permanent loss of quorum: restarts from the existing log as the only member.
+    /// All others are removed for good. Every entry in the log counts as committed, because each
+    /// may have been acknowledged.
     ForceNewCluster {
         /// The new address for its peers.
         addr: String,

@@ -62,8 +62,8 @@ const LOST_ENTRIES: &str = "the leader counts on entries that this member has ac
      under another";
 
 impl StopReason {
-    /// Whether the log lacks entries that this member has acknowledged. It may have forgotten votes too, so it must not
-    /// come back under the same raft id.
+    /// Whether the log lacks entries that this member has acknowledged. It may have forgotten votes
+    /// too, so it must not come back under the same raft id.
     pub fn has_lost_entries(&self) -> bool {
         matches!(self, StopReason::Fault(what) if what == LOST_ENTRIES)
     }
@@ -76,8 +76,8 @@ impl StopReason {
 /// Why a peer's message was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StepError {
-    /// The sender was removed from the group. The text is SwarmKit's. With code `NotFound` it makes a peer delete its
-    /// raft state, so it must not be used for anything else.
+    /// The sender was removed from the group. The text is SwarmKit's. With code `NotFound` it makes
+    /// a peer delete its raft state, so it must not be used for anything else.
     #[error("raft: member was removed from the cluster")]
     Removed,
     /// The message is invalid; no correct peer sends it.
@@ -216,7 +216,8 @@ pub enum RotateError {
     /// The keyring lacks a key that is still in use on disk. Nothing was changed.
     #[error("the raft log's keys cannot be changed: {0}")]
     Refused(String),
-    /// The node stopped before the rotation, possibly because the disk failed. See its [`StopReason`].
+    /// The node stopped before the rotation, possibly because the disk failed. See its
+    /// [`StopReason`].
     #[error("the raft node has stopped before the keys were changed")]
     Stopped,
 }

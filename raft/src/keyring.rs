@@ -1,4 +1,5 @@
-//! The data keys that encrypt the files on disk. They are never printed, and are wiped when dropped.
+//! The data keys that encrypt the files on disk. They are never printed, and are wiped when
+//! dropped.
 
 use std::fmt;
 
@@ -8,7 +9,8 @@ use zeroize::Zeroizing;
 /// Separates the hash that identifies a key from any other hash of it.
 const ID_PREFIX: &[u8] = b"skep raft data key ";
 
-/// Identifies the data key of an encrypted record. It is the start of a hash of the key and reveals nothing about it.
+/// Identifies the data key of an encrypted record. It is the start of a hash of the key and reveals
+/// nothing about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyId(pub u32);
 
@@ -18,8 +20,8 @@ impl fmt::Display for KeyId {
     }
 }
 
-/// A 256-bit data key from a cryptographic random source. The node stores it, encrypted with the unlock key if the
-/// cluster is locked.
+/// A 256-bit data key from a cryptographic random source. The node stores it, encrypted with the
+/// unlock key if the cluster is locked.
 #[derive(Clone)]
 pub struct DataKey(Zeroizing<[u8; 32]>);
 
@@ -56,6 +58,7 @@ impl fmt::Debug for DataKey {
 pub struct Keyring {
     /// Encrypts everything new.
     pub current: DataKey,
-    /// Only decrypt. Keep them as long as [`LogStore::keys_in_use`](crate::LogStore::keys_in_use) lists them.
+    /// Only decrypt. Keep them as long as [`LogStore::keys_in_use`](crate::LogStore::keys_in_use)
+    /// lists them.
     pub older: Vec<DataKey>,
 }

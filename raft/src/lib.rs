@@ -1,4 +1,5 @@
-//! A replicated log: the members of a group agree by Raft on one sequence of entries and on who the members are.
+//! A replicated log: the members of a group agree by Raft on one sequence of entries and on who the
+//! members are.
 //!
 //! The crate treats entries as opaque bytes. You provide four parts, each a trait:
 //!
@@ -9,19 +10,21 @@
 //! | [`Transport`] | sends messages to the other members | none, since it depends on how members authenticate; see `raft/examples` |
 //! | [`Clock`] | the source of ticks | [`TokioClock`], the default of [`start()`] |
 //!
-//! [`start()`] returns a [`NodeHandle`] for all requests to the running node: propose, read, add and remove members,
-//! transfer leadership, stop. Consensus is tikv's `raft` crate; this crate adds what it leaves to its users. The wire
-//! format is etcd's `raftpb` with SwarmKit's conf changes, so a group can include stock SwarmKit managers.
+//! [`start()`] returns a [`NodeHandle`] for all requests to the running node: propose, read, add
+//! and remove members, transfer leadership, stop. Consensus is tikv's `raft` crate; this crate adds
+//! what it leaves to its users. The wire format is etcd's `raftpb` with SwarmKit's conf changes, so
+//! a group can include stock SwarmKit managers.
 //!
 //! - A node is one task that owns all state, and one thread that writes the log.
-//! - The [`core`](mod@crate::core) below it is a state machine without I/O, clock or random source. Its inputs are
-//!   ticks, messages, proposals and reports of completed writes; its outputs say what to send, persist, apply and
-//!   answer. The simulation drives the same core.
+//! - The [`core`](mod@crate::core) below it is a state machine without I/O, clock or random source.
+//!   Its inputs are ticks, messages, proposals and reports of completed writes; its outputs say
+//!   what to send, persist, apply and answer. The simulation drives the same core.
 //!
 //! # The smallest node
 //!
-//! A group of one that counts, in a temporary folder. `raft/examples` has two complete programs with clients, changing
-//! membership and tests against real failures: a key/value store (docs/kv.md) and an ordering service.
+//! A group of one that counts, in a temporary folder. `raft/examples` has two complete programs
+//! with clients, changing membership and tests against real failures: a key/value store
+//! (docs/kv.md) and an ordering service.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -136,78 +139,88 @@
 //!
 //! # What is persisted before what is sent
 //!
-//! A follower's responses and a candidate's vote requests are sent only after the entries, term and vote that they
-//! depend on are durable. A leader sends appends at once, in parallel with its own write; its own copy counts towards
-//! the quorum only when that write is done. Many writes can be in flight. They complete in order, and the log writer
-//! merges queued writes into one. A new commit index does not cause a write: it is saved with the next write, at the
-//! next tick at the latest.
+//! A follower's responses and a candidate's vote requests are sent only after the entries, term and
+//! vote that they depend on are durable. A leader sends appends at once, in parallel with its own
+//! write; its own copy counts towards the quorum only when that write is done. Many writes can be
+//! in flight. They complete in order, and the log writer merges queued writes into one. A new
+//! commit index does not cause a write: it is saved with the next write, at the next tick at the
+//! latest.
 //!
-//! If a write or fsync fails, the node stops, because the contents of the disk are then unknown. Acknowledged writes
-//! are on a quorum of disks, so nothing is lost.
+//! If a write or fsync fails, the node stops, because the contents of the disk are then unknown.
+//! Acknowledged writes are on a quorum of disks, so nothing is lost.
 //!
-//! A member captures its own snapshot in O(1) between two entries. Another thread writes it to a temporary file while
-//! the log continues ([`SnapshotStage`]). Log entries are dropped only after the log lists the snapshot.
+//! A member captures its own snapshot in O(1) between two entries. Another thread writes it to a
+//! temporary file while the log continues ([`SnapshotStage`]). Log entries are dropped only after
+//! the log lists the snapshot.
 //!
 //! # When a proposal is final
 //!
-//! - [`StateMachine::apply`] with the proposal's [`Ticket`]: the entry is durable on a quorum and here. Every member
-//!   applies it at the same index.
-//! - [`StateMachine::refused`]: the proposal will never be applied, and neither will any later proposal of the same
-//!   [`Epoch`]. Proposals build on each other, so the committed entries of an epoch are always a prefix of what was
-//!   proposed.
-//! - [`StateMachine::following`]: the outcome is unknown. If the entry commits later, it is applied without a ticket.
+//! - [`StateMachine::apply`] with the proposal's [`Ticket`]: the entry is durable on a quorum and
+//!   here. Every member applies it at the same index.
+//! - [`StateMachine::refused`]: the proposal will never be applied, and neither will any later
+//!   proposal of the same [`Epoch`]. Proposals build on each other, so the committed entries of an
+//!   epoch are always a prefix of what was proposed.
+//! - [`StateMachine::following`]: the outcome is unknown. If the entry commits later, it is applied
+//!   without a ticket.
 //!
-//! Only the leader proposes; nothing is forwarded. A new leader acts as one (`leading` is called) only after it has
-//! applied everything up to its election.
+//! Only the leader proposes; nothing is forwarded. A new leader acts as one (`leading` is called)
+//! only after it has applied everything up to its election.
 //!
 //! # How reads are linearizable
 //!
-//! [`NodeHandle::read_barrier`] asks the leader for its commit index. The leader answers after a quorum has confirmed
-//! its leadership, and the barrier returns when that index is applied here. A read after the barrier sees every write
-//! that was acknowledged anywhere before the barrier was requested. Waiting barriers share one round. A barrier
-//! requested during a round waits for the next one, because the current round may have started before a write that the
-//! reader must see. No clock is involved.
+//! [`NodeHandle::read_barrier`] asks the leader for its commit index. The leader answers after a
+//! quorum has confirmed its leadership, and the barrier returns when that index is applied here. A
+//! read after the barrier sees every write that was acknowledged anywhere before the barrier was
+//! requested. Waiting barriers share one round. A barrier requested during a round waits for the
+//! next one, because the current round may have started before a write that the reader must see. No
+//! clock is involved.
 //!
 //! # When the leader fails
 //!
-//! Followers elect another one after an election timeout without a heartbeat. If the transport reports closed
-//! connections ([`NodeHandle::report_disconnected`]) and implements [`Transport::is_gone`], they do not wait that long
-//! for a leader whose process or machine has died. A leader that stops transfers its leadership first.
+//! Followers elect another one after an election timeout without a heartbeat. If the transport
+//! reports closed connections ([`NodeHandle::report_disconnected`]) and implements
+//! [`Transport::is_gone`], they do not wait that long for a leader whose process or machine has
+//! died. A leader that stops transfers its leadership first.
 //!
 //! # How the membership changes
 //!
 //! The leader proposes changes through the log, one member at a time.
 //!
-//! - A joiner must pass a health check at its address. It gets a random raft id that was never used. A known node keeps
-//!   its id, and its address is updated if it has moved. Until then, other members learn its new address from its vote
-//!   requests ([`Config::addr`]).
-//! - A member is not removed if too few of the remaining members are reachable. None is added if the enlarged group
-//!   would have too few reachable members ([`check_join`]).
-//! - Removed ids are kept for good in the log and in every snapshot. They are never reused, and messages from them are
-//!   rejected with [`StepError::Removed`], which tells the sender that it was removed.
-//! - Raft's own configuration always follows the log, even if the membership rules reject a change, so that all members
-//!   count the same voters.
-//! - A new member can be a learner first ([`NodeHandle::join_as_learner`]): it gets its vote when it has caught up, so it
-//!   cannot cost the group its quorum before. SwarmKit's managers have no learners.
+//! - A joiner must pass a health check at its address. It gets a random raft id that was never
+//!   used. A known node keeps its id, and its address is updated if it has moved. Until then, other
+//!   members learn its new address from its vote requests ([`Config::addr`]).
+//! - A member is not removed if too few of the remaining members are reachable. None is added if
+//!   the enlarged group would have too few reachable members ([`check_join`]).
+//! - Removed ids are kept for good in the log and in every snapshot. They are never reused, and
+//!   messages from them are rejected with [`StepError::Removed`], which tells the sender that it
+//!   was removed.
+//! - Raft's own configuration always follows the log, even if the membership rules reject a change,
+//!   so that all members count the same voters.
+//! - A new member can be a learner first ([`NodeHandle::join_as_learner`]): it gets its vote when
+//!   it has caught up, so it cannot cost the group its quorum before. SwarmKit's managers have no
+//!   learners.
 //! - Joint consensus is not used, because SwarmKit does not support it.
 //!
 //! # What a restart loads
 //!
-//! The newest snapshot, the entries after it, and the hard state. Entries known to be committed are applied again,
-//! including membership changes. Later entries are committed or replaced by the next leader. A group of one elects
-//! itself at once. [`Start::ForceNewCluster`] recovers from a permanent loss of quorum: it continues alone with
-//! everything in its log, and removes all other members for good.
+//! The newest snapshot, the entries after it, and the hard state. Entries known to be committed are
+//! applied again, including membership changes. Later entries are committed or replaced by the next
+//! leader. A group of one elects itself at once. [`Start::ForceNewCluster`] recovers from a
+//! permanent loss of quorum: it continues alone with everything in its log, and removes all other
+//! members for good.
 //!
-//! A node that lost its log must not come back under its old raft id, because it has forgotten its votes. Remove it,
-//! and let it join under a new node id ([`NodeHandle::join`] returns the old raft id for a known node id). The program
-//! decides which [`Start`] applies; `examples/peers` shows how to do that with a static list of nodes.
+//! A node that lost its log must not come back under its old raft id, because it has forgotten its
+//! votes. Remove it, and let it join under a new node id ([`NodeHandle::join`] returns the old raft
+//! id for a known node id). The program decides which [`Start`] applies; `examples/peers` shows how
+//! to do that with a static list of nodes.
 //!
 //! # Malformed messages
 //!
-//! A malformed message cannot crash the process or corrupt the log. Each message is checked for shape, bounds and order
-//! ([`message_check`]), and then against this member's log, before it reaches the raft library, which panics on invalid
-//! input. If the library panics nevertheless, the node stops with [`StopReason::Fault`] and the process goes on. Raft
-//! does not tolerate malicious members: they are authenticated by certificate and trusted.
+//! A malformed message cannot crash the process or corrupt the log. Each message is checked for
+//! shape, bounds and order ([`message_check`]), and then against this member's log, before it
+//! reaches the raft library, which panics on invalid input. If the library panics nevertheless, the
+//! node stops with [`StopReason::Fault`] and the process goes on. Raft does not tolerate malicious
+//! members: they are authenticated by certificate and trusted.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

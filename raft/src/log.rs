@@ -1,7 +1,7 @@
 //! The log in memory, as the raft library reads it. The log store writes the same entries to disk.
 //!
-//! Its size is bounded: after a certain number of entries or bytes a snapshot is taken, and all but a short tail is
-//! dropped.
+//! Its size is bounded: after a certain number of entries or bytes a snapshot is taken, and all but
+//! a short tail is dropped.
 
 use std::collections::VecDeque;
 
@@ -30,8 +30,8 @@ pub struct MemLog {
 }
 
 impl MemLog {
-    /// The log after a restart, with the snapshot's configuration. Its learners are those of the membership, since a
-    /// snapshot is stored with its voters only.
+    /// The log after a restart, with the snapshot's configuration. Its learners are those of the
+    /// membership, since a snapshot is stored with its voters only.
     pub fn new(
         hard_state: HardState,
         snapshot: Option<SnapshotMeta>,
@@ -49,8 +49,8 @@ impl MemLog {
             before: base,
             ..Default::default()
         };
-        // Entries covered by the snapshot serve followers that lag a little. The first of them is dropped, because its
-        // term is needed as the term before the rest.
+        // Entries covered by the snapshot serve followers that lag a little. The first of them is
+        // dropped, because its term is needed as the term before the rest.
         let mut entries = entries.into_iter().peekable();
         if let Some(first) = entries.peek() {
             if first.index > base.0 + 1 {
@@ -154,7 +154,8 @@ impl MemLog {
         self.entries.range(..end as usize).rev().take(most).take_while(fits).count() as u64
     }
 
-    /// Appends entries, replacing conflicting ones. The entries are consecutive and adjacent to the log.
+    /// Appends entries, replacing conflicting ones. The entries are consecutive and adjacent to the
+    /// log.
     pub fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
         while self.entries.back().is_some_and(|last| last.index >= first.index) {
@@ -244,8 +245,8 @@ impl Storage for MemLog {
         Ok(self.last().0)
     }
 
-    /// The newest snapshot without its data, which is read from disk when the message is sent. Carries the current
-    /// configuration, so that a member added since finds itself in it.
+    /// The newest snapshot without its data, which is read from disk when the message is sent.
+    /// Carries the current configuration, so that a member added since finds itself in it.
     fn snapshot(&self, request_index: u64, _to: u64) -> Result<Snapshot> {
         match &self.snapshot {
             Some(meta) if meta.index >= request_index => {

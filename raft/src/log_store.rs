@@ -1,8 +1,9 @@
 //! The storage interface of a node: a trait and its data types.
 //!
-//! [`LogStore`] is called from the log writer's thread only, one call at a time, in the order of the core's requests. A
-//! [`SnapshotStage`] writes snapshots on another thread in parallel. A call returns when its effect is durable. Every
-//! error is final: the node stops, because after a failed write or fsync the contents of the disk are unknown.
+//! [`LogStore`] is called from the log writer's thread only, one call at a time, in the order of
+//! the core's requests. A [`SnapshotStage`] writes snapshots on another thread in parallel. A call
+//! returns when its effect is durable. Every error is final: the node stops, because after a failed
+//! write or fsync the contents of the disk are unknown.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -19,7 +20,8 @@ pub enum EntryKind {
     Normal,
     /// An encoded `raftpb.ConfChange` with wire numbering.
     ConfChange,
-    /// An encoded `raftpb.ConfChangeV2`. Never proposed here; kept unchanged if a peer's log has one.
+    /// An encoded `raftpb.ConfChangeV2`. Never proposed here; kept unchanged if a peer's log has
+    /// one.
     ConfChangeV2,
 }
 
@@ -43,8 +45,8 @@ pub struct HardState {
     pub term: u64,
     /// The vote in that term.
     pub vote: Option<RaftId>,
-    /// The highest index known to be committed. It may be outdated on disk, since a new commit index alone causes no
-    /// write.
+    /// The highest index known to be committed. It may be outdated on disk, since a new commit
+    /// index alone causes no write.
     pub commit: u64,
 }
 
@@ -53,8 +55,8 @@ pub struct HardState {
 pub struct Identity {
     /// This member, with its assigned raft id.
     pub own: Member,
-    /// The members reported when it joined; empty for the first member. Used to find peers until the log or a snapshot
-    /// names them.
+    /// The members reported when it joined; empty for the first member. Used to find peers until
+    /// the log or a snapshot names them.
     pub peers: Vec<Member>,
 }
 
@@ -103,7 +105,8 @@ pub enum StageError {
 /// Changes that are made durable atomically.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
-    /// A snapshot from the leader. It replaces the stored one **and the whole log**, before the entries are appended.
+    /// A snapshot from the leader. It replaces the stored one **and the whole log**, before the
+    /// entries are appended.
     pub snapshot: Option<Snapshot>,
     /// The new hard state, if changed.
     pub hard_state: Option<HardState>,
@@ -127,7 +130,8 @@ pub struct Recovered {
     pub hard_state: HardState,
     /// The newest snapshot.
     pub snapshot: Option<Snapshot>,
-    /// The log in order, without gaps. It starts at most one entry after the snapshot's index, possibly earlier.
+    /// The log in order, without gaps. It starts at most one entry after the snapshot's index,
+    /// possibly earlier.
     pub entries: Vec<Entry>,
 }
 
@@ -171,7 +175,8 @@ impl StorageError {
     }
 }
 
-/// Why a storage operation failed. Final for the running node, unless it [is transient](Self::is_transient).
+/// Why a storage operation failed. Final for the running node, unless it [is
+/// transient](Self::is_transient).
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
     /// The operating system returned an error.
@@ -225,7 +230,8 @@ pub enum StorageError {
 
 /// Writes this member's own snapshots, which may be large, while the log continues.
 pub trait SnapshotStage: Send + Sync {
-    /// Writes a snapshot to a temporary file, durably. One at a time. Replaces a staged snapshot that was not saved.
+    /// Writes a snapshot to a temporary file, durably. One at a time. Replaces a staged snapshot
+    /// that was not saved.
     fn stage(
         &self,
         meta: SnapshotMeta,
@@ -235,16 +241,19 @@ pub trait SnapshotStage: Send + Sync {
 
 /// The durable log of one member.
 ///
-/// Calls block; the node makes them from a dedicated thread. After an error no further call is made.
+/// Calls block; the node makes them from a dedicated thread. After an error no further call is
+/// made.
 pub trait LogStore: Send + 'static {
-    /// Loads the stored state. `None` if [`create`](Self::create) was never completed. Called once, first.
+    /// Loads the stored state. `None` if [`create`](Self::create) was never completed. Called once,
+    /// first.
     fn load(&mut self) -> Result<Option<Recovered>, StorageError>;
 
-    /// Creates an empty log for this member. Replaces what an incomplete `create` left behind. An existing log is not
-    /// replaced: [`StorageError::Misuse`].
+    /// Creates an empty log for this member. Replaces what an incomplete `create` left behind. An
+    /// existing log is not replaced: [`StorageError::Misuse`].
     fn create(&mut self, identity: &Identity) -> Result<(), StorageError>;
 
-    /// Assigns the log to another member. Used to recover alone after the group has removed this one.
+    /// Assigns the log to another member. Used to recover alone after the group has removed this
+    /// one.
     fn set_identity(&mut self, _: &Identity) -> Result<(), StorageError> {
         Err(StorageError::Misuse("this log stays with its member".to_owned()))
     }
@@ -255,25 +264,26 @@ pub trait LogStore: Send + 'static {
     /// The writer for snapshots that [`save_snapshot`](Self::save_snapshot) then stores.
     fn snapshot_stage(&self) -> Arc<dyn SnapshotStage>;
 
-    /// Makes a staged snapshot the newest one. The log is not changed. Returns false, and discards the snapshot, if a
-    /// leader's newer snapshot has been stored meanwhile or the key was rotated.
+    /// Makes a staged snapshot the newest one. The log is not changed. Returns false, and discards
+    /// the snapshot, if a leader's newer snapshot has been stored meanwhile or the key was rotated.
     fn save_snapshot(&mut self, staged: StagedSnapshot) -> Result<bool, StorageError>;
 
-    /// Reads the newest snapshot, to send it to a follower. The only call whose error is not final: nothing was
-    /// written, and a new snapshot can replace a damaged one.
+    /// Reads the newest snapshot, to send it to a follower. The only call whose error is not final:
+    /// nothing was written, and a new snapshot can replace a damaged one.
     fn read_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError>;
 
-    /// Drops entries up to and including `through`, which is never beyond the newest snapshot's index.
+    /// Drops entries up to and including `through`, which is never beyond the newest snapshot's
+    /// index.
     fn compact(&mut self, through: u64) -> Result<(), StorageError>;
 
-    /// Rotates the keys. After it returns, everything new is encrypted with the keyring's current key. Existing entries
-    /// and snapshots are not rewritten, since a large snapshot would delay the log. So the keyring must still contain
-    /// every key of [`keys_in_use`](Self::keys_in_use); otherwise the result is [`StorageError::UnknownKey`] and
-    /// nothing changes.
+    /// Rotates the keys. After it returns, everything new is encrypted with the keyring's current
+    /// key. Existing entries and snapshots are not rewritten, since a large snapshot would delay
+    /// the log. So the keyring must still contain every key of [`keys_in_use`](Self::keys_in_use);
+    /// otherwise the result is [`StorageError::UnknownKey`] and nothing changes.
     fn rotate(&mut self, keys: Keyring) -> Result<(), StorageError>;
 
-    /// The keys of all data on disk. After [`rotate`](Self::rotate), a saved snapshot and a compaction only the current
-    /// key remains, and older keys can be discarded.
+    /// The keys of all data on disk. After [`rotate`](Self::rotate), a saved snapshot and a
+    /// compaction only the current key remains, and older keys can be discarded.
     fn keys_in_use(&self) -> BTreeSet<KeyId>;
 
     /// Disk usage. Cheap; an estimate is enough.

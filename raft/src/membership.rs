@@ -1,8 +1,8 @@
 //! The group's members, and the ids of all removed members.
 //!
-//! The membership is replicated state. It changes only when a conf change is applied or a snapshot is installed, by the
-//! same rules on every member. Members are voters, or learners, which receive the log but neither vote nor count towards
-//! the quorum.
+//! The membership is replicated state. It changes only when a conf change is applied or a snapshot
+//! is installed, by the same rules on every member. Members are voters, or learners, which receive
+//! the log but neither vote nor count towards the quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,8 @@ use prost::Message as _;
 
 use crate::{MembershipError, RaftId, Status};
 
-/// A member of the group. Encoded (fields 1 to 3) it is the context of a conf change, as SwarmKit's `RaftMember`.
+/// A member of the group. Encoded (fields 1 to 3) it is the context of a conf change, as SwarmKit's
+/// `RaftMember`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Member {
     /// Its raft id.
@@ -21,8 +22,8 @@ pub struct Member {
     pub addr: String,
 }
 
-/// The wire form of [`Member`]. SwarmKit always writes the status, which is empty in a conf change. We do too, so that
-/// equal members have equal bytes.
+/// The wire form of [`Member`]. SwarmKit always writes the status, which is empty in a conf change.
+/// We do too, so that equal members have equal bytes.
 #[derive(Clone, PartialEq, prost::Message)]
 struct MemberRecord {
     #[prost(uint64, tag = "1")]
@@ -70,8 +71,8 @@ pub struct Membership {
     removed: BTreeSet<RaftId>,
 }
 
-/// Why the membership rules reject a conf change from the log. Raft's configuration applies the change nevertheless;
-/// only the member list stays unchanged, and the proposer gets this error.
+/// Why the membership rules reject a conf change from the log. Raft's configuration applies the
+/// change nevertheless; only the member list stays unchanged, and the proposer gets this error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipRuleError {
     /// The id already belongs to a member.
@@ -170,8 +171,9 @@ impl Membership {
         self.members.values().filter(|member| !self.is_learner(member.raft_id))
     }
 
-    /// The members that do not vote yet. A state machine stores them in its snapshots, beside the members, if new members
-    /// join with [`NodeHandle::join_as_learner`](crate::NodeHandle::join_as_learner).
+    /// The members that do not vote yet. A state machine stores them in its snapshots, beside the
+    /// members, if new members join with
+    /// [`NodeHandle::join_as_learner`](crate::NodeHandle::join_as_learner).
     pub fn learners(&self) -> impl ExactSizeIterator<Item = RaftId> {
         self.learners.iter().copied()
     }
@@ -212,14 +214,15 @@ pub fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// How many more voters may fail before a group loses its quorum. `reachable` of its voters can be reached, including the
-/// leader.
+/// How many more voters may fail before a group loses its quorum. `reachable` of its voters can be
+/// reached, including the leader.
 pub fn tolerated_failures(voters: usize, reachable: usize) -> usize {
     reachable.saturating_sub(quorum(voters))
 }
 
-/// How many of its `dead` voters a group should remove to tolerate more failures than now; 0 if it gains nothing by it. The
-/// others wait for a better occasion: a group of three with a dead member tolerates none, and a group of two neither.
+/// How many of its `dead` voters a group should remove to tolerate more failures than now; 0 if it
+/// gains nothing by it. The others wait for a better occasion: a group of three with a dead member
+/// tolerates none, and a group of two neither.
 ///
 /// They can be removed one by one, since no removal of an unreachable voter makes it worse.
 pub fn dead_to_remove(voters: usize, reachable: usize, dead: usize) -> usize {
@@ -229,8 +232,9 @@ pub fn dead_to_remove(voters: usize, reachable: usize, dead: usize) -> usize {
     (1..=dead).find(gains).unwrap_or_default()
 }
 
-/// Whether a member may be removed (SwarmKit's rule): this member and the reachable ones among those that would remain
-/// must form a quorum of the remaining group. So the last member cannot be removed. A learner can always go.
+/// Whether a member may be removed (SwarmKit's rule): this member and the reachable ones among
+/// those that would remain must form a quorum of the remaining group. So the last member cannot be
+/// removed. A learner can always go.
 pub(crate) fn check_removal(status: &Status, raft_id: RaftId) -> Result<(), MembershipError> {
     let members = &status.members;
     if members.get(raft_id).is_none() {
@@ -248,12 +252,13 @@ pub(crate) fn check_removal(status: &Status, raft_id: RaftId) -> Result<(), Memb
     Ok(())
 }
 
-/// Whether a group of `members` voters may add a reachable voter; `reachable` of the present voters can be reached,
-/// including the leader. The enlarged group must have a quorum of reachable members. Otherwise a group that has just
-/// lost its quorum would need one member more to regain it.
+/// Whether a group of `members` voters may add a reachable voter; `reachable` of the present voters
+/// can be reached, including the leader. The enlarged group must have a quorum of reachable
+/// members. Otherwise a group that has just lost its quorum would need one member more to regain
+/// it.
 ///
-/// The leader applies this rule before it proposes the change. A SwarmKit manager does not, so check here before
-/// joining one.
+/// The leader applies this rule before it proposes the change. A SwarmKit manager does not, so
+/// check here before joining one.
 ///
 /// # Errors
 /// [`MembershipError::JoinQuorumLoss`], with the numbers.
@@ -285,7 +290,8 @@ mod tests {
 
     #[test]
     fn dead_members_go_when_the_group_gains_by_it() {
-        // Voters, dead ones of them, how many may fail now, how many of the dead to remove, how many may fail then.
+        // Voters, dead ones of them, how many may fail now, how many of the dead to remove, how
+        // many may fail then.
         for (voters, dead, now, removed, then) in [
             (1, 0, 0, 0, 0),
             (2, 0, 0, 0, 0),

@@ -1,22 +1,24 @@
 //! Validates raft messages from peers before they reach the core.
 //!
-//! The raft library trusts its peers and panics on messages that no correct peer sends. Such messages are rejected in
-//! two places: checks that need only the message are here, and run outside the node's task; checks that need this
-//! node's log are in the core's guard.
+//! The raft library trusts its peers and panics on messages that no correct peer sends. Such
+//! messages are rejected in two places: checks that need only the message are here, and run outside
+//! the node's task; checks that need this node's log are in the core's guard.
 
 use raft::eraftpb;
 use skep_proto::raftpb::{self, EntryType, MessageType};
 
 use crate::{RaftId, conf_change::ConfChange, wire};
 
-/// Limit for terms and indexes. No correct node comes near it, and no `+ 1` in the library can overflow.
+/// Limit for terms and indexes. No correct node comes near it, and no `+ 1` in the library can
+/// overflow.
 const NUMBER_MAX: u64 = 1 << 62;
 
-/// Maximum entries per message. Senders fill messages up to 64 KiB or one entry, and an entry takes several bytes.
+/// Maximum entries per message. Senders fill messages up to 64 KiB or one entry, and an entry takes
+/// several bytes.
 const ENTRIES_MAX: usize = 65_536;
 
-/// Maximum entry bytes per message. Senders batch up to 64 KiB or send one entry of up to 1.5 MiB; the rest is slack
-/// for peers with other settings.
+/// Maximum entry bytes per message. Senders batch up to 64 KiB or send one entry of up to 1.5 MiB;
+/// the rest is slack for peers with other settings.
 const ENTRY_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Maximum size of a message context: a read id or a campaign type.

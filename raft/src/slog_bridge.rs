@@ -1,6 +1,7 @@
 //! Forwards log messages of the raft library to tracing.
 //!
-//! Only the message text is kept. The key-value pairs can contain whole messages and entries, secrets included.
+//! Only the message text is kept. The key-value pairs can contain whole messages and entries,
+//! secrets included.
 
 use slog::{Drain, Level, Logger, Never, OwnedKVList, Record, o};
 

@@ -9,7 +9,8 @@ use crate::{Epoch, Membership, Ticket};
 /// A committed entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// Its log index. Indexes are not consecutive: conf changes and empty entries of new leaders are skipped.
+    /// Its log index. Indexes are not consecutive: conf changes and empty entries of new leaders
+    /// are skipped.
     pub index: u64,
     /// The term of the leader that appended it.
     pub term: u64,
@@ -19,7 +20,8 @@ pub struct Committed {
     pub ticket: Option<Ticket>,
 }
 
-/// Why a proposal was refused. It will not commit, and neither will any later proposal of the same epoch.
+/// Why a proposal was refused. It will not commit, and neither will any later proposal of the same
+/// epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// This member does not lead, or has not yet applied everything up to its election.
@@ -79,7 +81,8 @@ macro_rules! opaque_error {
 }
 
 opaque_error!(
-    /// An entry could not be applied: this replica has diverged, or the entry is corrupt. The node stops.
+    /// An entry could not be applied: this replica has diverged, or the entry is corrupt. The node
+    /// stops.
     ApplyError,
     "a committed entry cannot be applied"
 );
@@ -100,8 +103,8 @@ pub type SnapshotWriter =
 
 type WriteContents = Box<dyn FnOnce(&mut dyn io::Write) -> io::Result<()> + Send>;
 
-/// The contents of a snapshot: bytes in memory, or a function that writes them, so that a large state is never in
-/// memory twice.
+/// The contents of a snapshot: bytes in memory, or a function that writes them, so that a large
+/// state is never in memory twice.
 pub struct SnapshotContents {
     bytes: u64,
     write: WriteContents,
@@ -160,10 +163,11 @@ impl fmt::Debug for SnapshotContents {
 
 /// The replicated state. Called only from the node's task, in log order. Must not block.
 ///
-/// `restore` is called at most once at the start, and whenever a snapshot arrives. Proposals are accepted between
-/// `leading` and the next `leading` or `following`, under the given epoch. Every accepted proposal ends in exactly one
-/// of these: `apply` with its ticket; `refused`; or `following` (or `restore`), after which it **may or may not**
-/// commit, and if it does, its entry has no ticket.
+/// `restore` is called at most once at the start, and whenever a snapshot arrives. Proposals are
+/// accepted between `leading` and the next `leading` or `following`, under the given epoch. Every
+/// accepted proposal ends in exactly one of these: `apply` with its ticket; `refused`; or
+/// `following` (or `restore`), after which it **may or may not** commit, and if it does, its entry
+/// has no ticket.
 pub trait StateMachine: Send + 'static {
     /// Applies committed entries, in order, each once. An error stops the node.
     fn apply(&mut self, entries: Vec<Committed>) -> Result<(), ApplyError>;
@@ -171,8 +175,8 @@ pub trait StateMachine: Send + 'static {
     /// This proposal and all later ones of its epoch will not commit.
     fn refused(&mut self, ticket: Ticket, why: Refusal);
 
-    /// This member leads and has applied everything up to its election, which is `commit_index`. Called again with a
-    /// new epoch after a refusal, once every refused ticket was reported.
+    /// This member leads and has applied everything up to its election, which is `commit_index`.
+    /// Called again with a new epoch after a refusal, once every refused ticket was reported.
     fn leading(&mut self, epoch: Epoch, commit_index: u64);
 
     /// Leadership was lost. Proposals in flight may or may not commit.

@@ -34,13 +34,13 @@ pub enum PeerState {
 pub struct PeerStatus {
     /// The peer.
     pub raft_id: RaftId,
-    /// On the leader: whether it answers and stores new entries. On other members: whether the last message to it was
-    /// delivered.
+    /// On the leader: whether it answers and stores new entries. On other members: whether the last
+    /// message to it was delivered.
     pub reachable: bool,
     /// For how many ticks it has been reachable without interruption; 0 if it is not.
     pub reachable_ticks: u64,
-    /// How long the leader has heard nothing from it, or it has been stalled. Time in which the leader was stopped or did
-    /// not lead does not count. Zero on other members.
+    /// How long the leader has heard nothing from it, or it has been stalled. Time in which the
+    /// leader was stopped or did not lead does not count. Zero on other members.
     pub silent_for: Duration,
     /// Whether it answers the leader, but stores no new entries. It is not reachable then.
     pub is_stalled: bool,
@@ -100,8 +100,9 @@ impl Status {
         self.epoch.is_some()
     }
 
-    /// Whether the two statuses differ only in log positions and sizes. Role, term, leader, members, reachability, the
-    /// keys in use, and whether anything has been applied are equal. Watchers are woken only by a change of those.
+    /// Whether the two statuses differ only in log positions and sizes. Role, term, leader,
+    /// members, reachability, the keys in use, and whether anything has been applied are equal.
+    /// Watchers are woken only by a change of those.
     pub fn differs_only_in_progress(&self, other: &Status) -> bool {
         let key =
             |status: &Status| (status.own, status.role, status.term, status.leader, status.epoch);
@@ -137,8 +138,8 @@ impl Status {
 mod tests {
     use super::*;
 
-    /// A joiner has its members before its snapshot is durable and counts as applied, and possibly no change follows
-    /// for a long time.
+    /// A joiner has its members before its snapshot is durable and counts as applied, and possibly
+    /// no change follows for a long time.
     #[test]
     fn watchers_are_woken_when_the_first_thing_is_applied_and_not_by_each() {
         let at = |applied_index| Status { applied_index, ..Status::default() };

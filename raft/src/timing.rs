@@ -1,5 +1,5 @@
-//! Tick settings of a group. They belong to the group, not to a process: members with different settings still agree,
-//! but start needless elections.
+//! Tick settings of a group. They belong to the group, not to a process: members with different
+//! settings still agree, but start needless elections.
 
 use std::time::Duration;
 
@@ -10,16 +10,18 @@ pub struct Timing {
     pub tick: Duration,
     /// Ticks between a leader's heartbeats.
     pub heartbeat_ticks: u32,
-    /// A follower starts an election after between this many and twice as many ticks without a message from the leader.
+    /// A follower starts an election after between this many and twice as many ticks without a
+    /// message from the leader.
     pub election_ticks: u32,
-    /// Candidates first check whether they could win (pre-vote), so as not to disrupt a working leader.
+    /// Candidates first check whether they could win (pre-vote), so as not to disrupt a working
+    /// leader.
     pub pre_vote: bool,
 }
 
 impl Timing {
     /// For a group of Skep managers only: a new leader within two seconds, and mostly earlier (see
-    /// [`Transport::is_gone`](crate::Transport::is_gone)). The heartbeat interval is far above the round trip of a data
-    /// centre, and ten heartbeats fit into an election timeout.
+    /// [`Transport::is_gone`](crate::Transport::is_gone)). The heartbeat interval is far above the
+    /// round trip of a data centre, and ten heartbeats fit into an election timeout.
     pub const fn fast() -> Self {
         Timing {
             tick: Duration::from_millis(100),
@@ -29,7 +31,8 @@ impl Timing {
         }
     }
 
-    /// For a group with a stock SwarmKit manager. SwarmKit ticks once a second and does not support pre-votes.
+    /// For a group with a stock SwarmKit manager. SwarmKit ticks once a second and does not support
+    /// pre-votes.
     pub const fn swarmkit() -> Self {
         Timing {
             tick: Duration::from_secs(1),

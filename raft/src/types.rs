@@ -21,8 +21,8 @@ impl fmt::Debug for RaftId {
 
 /// A run of consecutive proposals by one leader. Compare for equality only.
 ///
-/// A refused proposal ends its epoch, and all later proposals of that epoch are refused as well. So the committed
-/// entries of an epoch are always a prefix of what was proposed.
+/// A refused proposal ends its epoch, and all later proposals of that epoch are refused as well. So
+/// the committed entries of an epoch are always a prefix of what was proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Epoch(pub u64);
 

@@ -1,9 +1,11 @@
-//! Converts between the wire format of raft messages (`raftpb`, etcd's) and the raft library's types (`eraftpb`).
+//! Converts between the wire format of raft messages (`raftpb`, etcd's) and the raft library's
+//! types (`eraftpb`).
 //!
-//! Values are converted field by field, so the library's protobuf never parses bytes from a peer. Fields that exist on
-//! one side only are dropped: etcd's `vote` and `responses`, which are local to its storage threads, and the library's
-//! `commit_term`, `priority`, `request_snapshot`, `context` and `sync_log`. The latter are always zero here, because
-//! etcd uses two of their field numbers for something else.
+//! Values are converted field by field, so the library's protobuf never parses bytes from a peer.
+//! Fields that exist on one side only are dropped: etcd's `vote` and `responses`, which are local
+//! to its storage threads, and the library's `commit_term`, `priority`, `request_snapshot`,
+//! `context` and `sync_log`. The latter are always zero here, because etcd uses two of their field
+//! numbers for something else.
 
 use bytes::Bytes;
 use raft::eraftpb;
@@ -55,7 +57,8 @@ pub fn message_to_wire(mut message: eraftpb::Message) -> raftpb::Message {
     }
 }
 
-/// Message types that members exchange have the same numbers on both sides. All others are rejected.
+/// Message types that members exchange have the same numbers on both sides. All others are
+/// rejected.
 fn message_type_from_wire(kind: raftpb::MessageType) -> Option<eraftpb::MessageType> {
     use raftpb::MessageType as Wire;
 
@@ -128,8 +131,8 @@ fn snapshot_to_wire(mut snapshot: eraftpb::Snapshot) -> raftpb::Snapshot {
     }
 }
 
-/// Adds the data to a `MsgSnap` that the core created without it. Keeps the sender's current configuration, so that a
-/// member added after the snapshot finds itself in it.
+/// Adds the data to a `MsgSnap` that the core created without it. Keeps the sender's current
+/// configuration, so that a member added after the snapshot finds itself in it.
 pub fn attach_snapshot(message: &mut raftpb::Message, snapshot: Snapshot) {
     let metadata = message.snapshot.get_or_insert_default().metadata.get_or_insert_default();
     metadata.index = Some(snapshot.meta.index);

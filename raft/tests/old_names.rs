@@ -1,5 +1,5 @@
-//! Checks that programs for the public names of the first release still compile and run. The node below is that
-//! release's smallest example, unchanged.
+//! Checks that programs for the public names of the first release still compile and run. The node
+//! below is that release's smallest example, unchanged.
 
 #![allow(deprecated)]
 
@@ -31,7 +31,8 @@ impl StateMachine for Counter {
     }
     fn snapshot(&self) -> SnapshotWriter {
         let count = *self.count.borrow();
-        // A group of more must keep its membership here as well: it is what `restore` has to give back.
+        // A group of more must keep its membership here as well: it is what `restore` has to give
+        // back.
         Box::new(move |membership| {
             let own = membership.members().next().map(Member::encode).unwrap_or_default();
             Ok([&count.to_le_bytes()[..], &own].concat().into())
@@ -73,7 +74,8 @@ async fn the_smallest_node_runs_with_the_old_names() -> Result<(), Box<dyn std::
         let machine = Counter { count, epoch };
         let node = start(config, way, log, machine, Arc::new(Nobody)).await?;
 
-        // Leading is a matter of moments in a group of one; by then everything old has been applied.
+        // Leading is a matter of moments in a group of one; by then everything old has been
+        // applied.
         let epoch = leads.wait_for(Option::is_some).await?.unwrap();
         assert_eq!(*counted.borrow(), 3 * (life - 1));
         // Proposals do not wait for each other; each comes back through `apply` once it is certain.

@@ -1,6 +1,7 @@
 //! Runs many seeds of the simulation with registers, and one seed twice.
 //!
-//! `SKEP_SIM_SEEDS=10000 cargo test -p skep-raft --test simulation` runs more seeds, `SKEP_SIM_SEED=7` replays one.
+//! `SKEP_SIM_SEEDS=10000 cargo test -p skep-raft --test
+//! simulation` runs more seeds, `SKEP_SIM_SEED=7` replays one.
 
 use skep_raft::sim::kv::Kv;
 use skep_raft::sim::{Scenario, run, runner};

@@ -1,7 +1,8 @@
-//! Limits how far a project may expand, because a few lines can describe more data than fits in memory.
+//! Limits how far a project may expand, because a few lines can describe more data than fits in
+//! memory.
 
-/// Total size of what aliases, `extends`, variables and env files add to a project. It allows 5,000 services that share
-/// 200 lines.
+/// Total size of what aliases, `extends`, variables and env files add to a project. It allows 5,000
+/// services that share 200 lines.
 const BYTES_MAX: usize = 256 << 20;
 
 /// A project expands to more than [`BYTES_MAX`].

@@ -49,14 +49,15 @@ impl Display for Error {
     }
 }
 
-/// A warning about a field that swarm mode does not support, or about a value that is probably not what its author
-/// intended.
+/// A warning about a field that swarm mode does not support, or about a value that is probably not
+/// what its author intended.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Note {
     pub file: String,
     /// The line, counted from 1.
     pub line: usize,
-    /// The path of the field, such as `services.web.build`, or the name of a variable in an env file.
+    /// The path of the field, such as `services.web.build`, or the name of a variable in an env
+    /// file.
     pub field: String,
     pub reason: String,
     /// What to write instead. Empty if there is nothing.

@@ -1,11 +1,12 @@
 //! Compose files, and the objects of a swarm that they describe.
 //!
-//! [`load`] reads the files of a [`Source`] into a [`Project`]. [`Project::objects`] builds the same objects as
-//! `docker stack deploy`, so either tool can update a stack that the other created.
+//! [`load`] reads the files of a [`Source`] into a [`Project`]. [`Project::objects`] builds the
+//! same objects as `docker stack deploy`, so either tool can update a stack that the other created.
 //!
-//! `tree` parses YAML and keeps source locations, `source` reads, interpolates and merges files, `fields` lists every field
-//! of the Compose specification and its support, `forms` parses single values, `objects` builds the protobuf messages, and
-//! `budget` limits expansion. The crate makes no requests and prints nothing.
+//! `tree` parses YAML and keeps source locations, `source` reads, interpolates and merges files,
+//! `fields` lists every field of the Compose specification and its support, `forms` parses single
+//! values, `objects` builds the protobuf messages, and `budget` limits expansion. The crate makes
+//! no requests and prints nothing.
 
 #![forbid(unsafe_code)]
 

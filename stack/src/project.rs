@@ -13,7 +13,8 @@ pub struct Project {
     pub(crate) tree: Node,
     pub(crate) notes: Vec<Note>,
     pub(crate) variables: Variables,
-    /// The error is kept for [`Project::objects`], because the merged file can be printed without its env files.
+    /// The error is kept for [`Project::objects`], because the merged file can be printed without
+    /// its env files.
     pub(crate) resolved: Result<HashMap<String, Resolved>, Error>,
     pub(crate) unused_profiles: Vec<String>,
 }

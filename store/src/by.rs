@@ -1,5 +1,5 @@
-//! Conditions for queries and watches. The same [`By`] queries an index and tests a single object, so that a list and
-//! the events after it agree.
+//! Conditions for queries and watches. The same [`By`] queries an index and tests a single object,
+//! so that a list and the events after it agree.
 
 use skep_proto::{
     ids::{ConfigId, Id, NetworkId, NodeId, SecretId, ServiceId, VolumeId},
@@ -8,8 +8,8 @@ use skep_proto::{
 
 use crate::Kind;
 
-/// A condition on an object. A condition without meaning for a kind, such as the slot of a network, matches none of its
-/// objects; use [`By::applies_to`] to reject such a query instead.
+/// A condition on an object. A condition without meaning for a kind, such as the slot of a network,
+/// matches none of its objects; use [`By::applies_to`] to reject such a query instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum By {
     /// Every object.
@@ -20,8 +20,8 @@ pub enum By {
     Id(Id),
     /// Ids that begin with this text.
     IdPrefix(String),
-    /// Exactly this name, ignoring case. A node's name is its hostname, a task's is `service.slot.id`
-    /// (`service.node.id` for a global service).
+    /// Exactly this name, ignoring case. A node's name is its hostname, a task's is
+    /// `service.slot.id` (`service.node.id` for a global service).
     Name(String),
     /// Names that begin with this text, ignoring case.
     NamePrefix(String),
@@ -43,7 +43,8 @@ pub enum By {
     DesiredState(TaskState),
     /// Tasks with this observed state.
     TaskState(TaskState),
-    /// Services and tasks with this runtime: `container`, `attachment`, or a generic runtime's kind in lower case.
+    /// Services and tasks with this runtime: `container`, `attachment`, or a generic runtime's kind
+    /// in lower case.
     Runtime(String),
     /// Services and tasks with this network in their spec.
     ReferencedNetwork(NetworkId),

@@ -1,7 +1,8 @@
-//! Encodes transactions as log entries (docker.swarmkit.v1.InternalRaftRequest), byte for byte like SwarmKit, and
-//! applies them.
+//! Encodes transactions as log entries (docker.swarmkit.v1.InternalRaftRequest), byte for byte like
+//! SwarmKit, and applies them.
 //!
-//! Objects are encoded directly from the tables, because building the message would copy them first.
+//! Objects are encoded directly from the tables, because building the message would copy them
+//! first.
 
 use bytes::{Bytes, BytesMut};
 use prost::{
@@ -27,8 +28,8 @@ const ACTION_KIND: u32 = 1;
 /// Length of a field key below 16, or of a small enum value.
 const SHORT: usize = 1;
 
-/// Encodes the events of a transaction, under a unique id. `lengths` are the encoded lengths of their objects, which
-/// are expensive to compute.
+/// Encodes the events of a transaction, under a unique id. `lengths` are the encoded lengths of
+/// their objects, which are expensive to compute.
 pub(crate) fn encode(id: u64, events: &[Event], lengths: &[usize]) -> Bytes {
     let actions: usize = lengths.iter().map(|&len| action_room(len)).sum();
     let mut entry = BytesMut::with_capacity(SHORT + encoded_len_varint(id) + actions);

@@ -1,7 +1,7 @@
 //! Errors of the store, one enum per operation.
 //!
-//! Peers match on the texts of [`StoreError`], which are SwarmKit's, letter for letter. So the object is in the fields,
-//! not in the text.
+//! Peers match on the texts of [`StoreError`], which are SwarmKit's, letter for letter. So the
+//! object is in the fields, not in the text.
 
 use skep_proto::ids::InvalidId;
 
@@ -36,8 +36,8 @@ pub enum StoreError {
     InvalidId { kind: Kind, source: InvalidId },
 }
 
-/// Why [`update`](crate::Store::update) failed. [`may_commit`](UpdateError::may_commit) tells whether the write may
-/// still be committed.
+/// Why [`update`](crate::Store::update) failed. [`may_commit`](UpdateError::may_commit) tells
+/// whether the write may still be committed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UpdateError<E> {
     /// The closure returned this error. Nothing was written.
@@ -46,8 +46,8 @@ pub enum UpdateError<E> {
     /// The write was not made and never will be.
     #[error("the write was not made: {0}")]
     Refused(#[from] Refusal),
-    /// Leadership was lost, or another manager wrote, while the entry was in flight. The write may or may not be
-    /// committed: read again before you retry.
+    /// Leadership was lost, or another manager wrote, while the entry was in flight. The write may
+    /// or may not be committed: read again before you retry.
     #[error("leadership was lost while the write was in flight: it may or may not have been made")]
     Unknown,
 }
@@ -88,7 +88,8 @@ pub enum EntryError {
     Action { position: usize, action: &'static str, kind: Kind, id: String, source: StoreError },
 }
 
-/// Why a committed entry could not be applied. This replica has diverged: stop it, remove it, and join again.
+/// Why a committed entry could not be applied. This replica has diverged: stop it, remove it, and
+/// join again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
     /// The entry conflicts with this replica's state. None of it was applied.

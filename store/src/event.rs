@@ -78,7 +78,8 @@ macro_rules! event {
                 match self { $(Event::$Kind(change) => change.id,)* }
             }
 
-            /// Whether the condition matches the current object, or the last state of a removed one.
+            /// Whether the condition matches the current object, or the last state of a removed
+            /// one.
             pub fn matches(&self, by: &By) -> bool {
                 match self { $(Event::$Kind(change) => change.matches(by),)* }
             }

@@ -15,7 +15,8 @@ pub(crate) enum Field<'a> {
     Other,
 }
 
-/// Removes the next field from the front of a message, and returns its number and value; `None` at the end.
+/// Removes the next field from the front of a message, and returns its number and value; `None` at
+/// the end.
 pub(crate) fn next_field<'a>(rest: &mut &'a [u8]) -> Result<Option<(u32, Field<'a>)>, DecodeError> {
     if rest.is_empty() {
         return Ok(None);

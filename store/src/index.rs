@@ -1,5 +1,5 @@
-//! An ordered index of a table: the ids for each key. It does not reference objects, so a change that keeps an object's
-//! key does not touch the index.
+//! An ordered index of a table: the ids for each key. It does not reference objects, so a change
+//! that keeps an object's key does not touch the index.
 
 use imbl::{OrdMap, OrdSet};
 use skep_proto::ids::Id;
@@ -7,7 +7,8 @@ use smallvec::SmallVec;
 
 use crate::key::Key;
 
-/// Most objects have few keys in an index with several keys per object (networks, secrets, configs).
+/// Most objects have few keys in an index with several keys per object (networks, secrets,
+/// configs).
 pub type Keys = SmallVec<[Key; 4]>;
 
 /// The ids found by an index, in the order of its keys. May contain duplicates.
@@ -90,8 +91,9 @@ impl Index<Key> {
     }
 }
 
-/// Counts the objects per key and group. A query finds groups here, and their objects through another index. The index
-/// changes only when the first object of a group gets a key, or the last one loses it.
+/// Counts the objects per key and group. A query finds groups here, and their objects through
+/// another index. The index changes only when the first object of a group gets a key, or the last
+/// one loses it.
 #[derive(Clone, Default)]
 pub struct GroupIndex {
     counts: OrdMap<(Key, Key), u64>,

@@ -1,7 +1,8 @@
 //! Index keys: text of any length as 32 inline bytes, so that index entries are plain copies.
 //!
-//! Text of up to 31 bytes is stored completely. Longer text is stored as its first 23 bytes and a hash of all of it.
-//! Equal text has equal keys, but equal keys do not imply equal text, so a query checks each match against the object.
+//! Text of up to 31 bytes is stored completely. Longer text is stored as its first 23 bytes and a
+//! hash of all of it. Equal text has equal keys, but equal keys do not imply equal text, so a query
+//! checks each match against the object.
 
 use std::cmp::Ordering;
 

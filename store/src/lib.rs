@@ -1,14 +1,16 @@
-//! The replicated objects of a swarm, in memory: ten tables with indexes, transactions, watches and snapshots.
+//! The replicated objects of a swarm, in memory: ten tables with indexes, transactions, watches and
+//! snapshots.
 //!
 //! # Two versions of the data
 //!
-//! The *committed* state is what the raft group has agreed on. [`Store::view`] returns it in O(1), without a lock. A
-//! view never changes.
+//! The *committed* state is what the raft group has agreed on. [`Store::view`] returns it in O(1),
+//! without a lock. A view never changes.
 //!
-//! The *head* exists on the leader only: the committed state plus every transaction that was proposed and is not
-//! committed yet. [`Store::update`] runs its closure on the head, so a transaction sees earlier ones even while they
-//! are in flight. It becomes one log entry ([`skep_proto::swarmkit::InternalRaftRequest`]), which goes to the
-//! [`Proposer`], and the head moves on at once. So transactions do not wait for each other's round trip.
+//! The *head* exists on the leader only: the committed state plus every transaction that was
+//! proposed and is not committed yet. [`Store::update`] runs its closure on the head, so a
+//! transaction sees earlier ones even while they are in flight. It becomes one log entry
+//! ([`skep_proto::swarmkit::InternalRaftRequest`]), which goes to the [`Proposer`], and the head
+//! moves on at once. So transactions do not wait for each other's round trip.
 //!
 //! ```text
 //!               committed                 head
@@ -17,27 +19,27 @@
 //!                    └─ apply(e9 = t9): the changes of t9 are committed, and its caller is told
 //! ```
 //!
-//! When the log returns an entry that this store proposed, the changes computed earlier are committed. Any other entry
-//! is decoded and applied action by action, all or nothing. Followers apply every entry this way, so all replicas have
-//! the same state after the same entry. If an entry does not fit, this replica has diverged and must stop:
-//! [`ApplyError`].
+//! When the log returns an entry that this store proposed, the changes computed earlier are
+//! committed. Any other entry is decoded and applied action by action, all or nothing. Followers
+//! apply every entry this way, so all replicas have the same state after the same entry. If an
+//! entry does not fit, this replica has diverged and must stop: [`ApplyError`].
 //!
-//! The head is discarded when leadership is lost ([`Store::follow`]), when a proposal is refused ([`Store::refused`]),
-//! or when another manager's entry is committed before ours. The pending transactions then fail with
-//! [`UpdateError::Refused`], which means that they will never commit, or [`UpdateError::Unknown`], which means that
-//! they may.
+//! The head is discarded when leadership is lost ([`Store::follow`]), when a proposal is refused
+//! ([`Store::refused`]), or when another manager's entry is committed before ours. The pending
+//! transactions then fail with [`UpdateError::Refused`], which means that they will never commit,
+//! or [`UpdateError::Unknown`], which means that they may.
 //!
 //! # Scope
 //!
-//! The store is independent of raft: entries leave through [`Proposer`] and come back through [`Store::apply_all`]. It
-//! interprets objects only as far as indexes and SwarmKit's rules between objects require. It does not create ids,
-//! validate specs or start tasks.
+//! The store is independent of raft: entries leave through [`Proposer`] and come back through
+//! [`Store::apply_all`]. It interprets objects only as far as indexes and SwarmKit's rules between
+//! objects require. It does not create ids, validate specs or start tasks.
 //!
 //! # Watching
 //!
-//! [`Store::watch`] returns a view and a [`Watcher`] for everything after it: every later commit exactly once, as a
-//! [`Commit`] with each object before and after. A watcher that falls too far behind gets [`Lagged`] and must start
-//! again from a new view.
+//! [`Store::watch`] returns a view and a [`Watcher`] for everything after it: every later commit
+//! exactly once, as a [`Commit`] with each object before and after. A watcher that falls too far
+//! behind gets [`Lagged`] and must start again from a new view.
 
 #![forbid(unsafe_code)]
 

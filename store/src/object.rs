@@ -1,5 +1,5 @@
-//! The ten kinds of stored objects, and what the store needs from each. The traits are sealed, because the wire format
-//! fixes the kinds.
+//! The ten kinds of stored objects, and what the store needs from each. The traits are sealed,
+//! because the wire format fixes the kinds.
 
 use std::{borrow::Cow, fmt};
 
@@ -7,7 +7,8 @@ use skep_proto::{ids::Id, swarmkit};
 
 use crate::{By, Change, Event};
 
-/// Calls `$with!` with a row per kind: variant and type, field, id type, field number in a log entry's action.
+/// Calls `$with!` with a row per kind: variant and type, field, id type, field number in a log
+/// entry's action.
 macro_rules! for_each_kind {
     ($with:ident) => {
         $with! {
@@ -132,8 +133,8 @@ pub(crate) mod sealed {
         fn matches_own(&self, _: &By) -> bool {
             false
         }
-        /// Copies bytes that are slices of a larger buffer (the message that they came in), so that the object does not
-        /// keep that buffer in memory. For kinds with payloads.
+        /// Copies bytes that are slices of a larger buffer (the message that they came in), so that
+        /// the object does not keep that buffer in memory. For kinds with payloads.
         fn detach_bytes(&mut self) {}
         /// Replaces large parts by equal ones of `old` or of other objects, to share their memory.
         fn share(&mut self, _old: Option<&Self>, _: &Tables) {}

@@ -1,9 +1,9 @@
 //! Compression of large entries, whose objects are mostly similar.
 //!
-//! A packed entry is `0 ‖ length of the entry (4, little-endian) ‖ the entry as an LZ4 block`. An InternalRaftRequest
-//! never begins with 0, because no field has that number, so the two are distinguishable. SwarmKit's managers cannot
-//! read packed entries: send them [`plain_entry`]. The leader packs none while its [`Proposer`](crate::Proposer) says
-//! so.
+//! A packed entry is `0 ‖ length of the entry (4, little-endian) ‖ the entry as an LZ4 block`. An
+//! InternalRaftRequest never begins with 0, because no field has that number, so the two are
+//! distinguishable. SwarmKit's managers cannot read packed entries: send them [`plain_entry`]. The
+//! leader packs none while its [`Proposer`](crate::Proposer) says so.
 
 use std::borrow::Cow;
 

@@ -24,13 +24,14 @@ pub enum Refusal {
     ShuttingDown,
 }
 
-/// Replicates the entries of a leader's transactions, in the order of their tickets. The committed entries of an epoch
-/// must be a prefix of its proposals.
+/// Replicates the entries of a leader's transactions, in the order of their tickets. The committed
+/// entries of an epoch must be a prefix of its proposals.
 pub trait Proposer: Send + Sync + 'static {
     /// Queues an entry. Called with the store's lock held: must not block or call the store.
     fn propose(&self, epoch: u64, ticket: u64, entry: Bytes) -> Result<(), Refusal>;
 
-    /// Whether all readers of the log from here on support packed entries, according to the cluster's objects.
+    /// Whether all readers of the log from here on support packed entries, according to the
+    /// cluster's objects.
     fn packs(&self, _: &Tables) -> bool {
         false
     }

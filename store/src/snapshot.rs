@@ -1,4 +1,5 @@
-//! Encodes the whole store as a docker.swarmkit.v1.Snapshot, byte for byte like SwarmKit, and restores it.
+//! Encodes the whole store as a docker.swarmkit.v1.Snapshot, byte for byte like SwarmKit, and
+//! restores it.
 
 use std::io;
 
@@ -47,8 +48,8 @@ impl StoreSnapshotCapture {
         &self.view
     }
 
-    /// Computes the length of the raft snapshot. Takes time proportional to the size of the store: do not call it on an
-    /// async thread.
+    /// Computes the length of the raft snapshot. Takes time proportional to the size of the store:
+    /// do not call it on an async thread.
     pub fn measure(&self, membership: &ClusterSnapshot) -> MeasuredSnapshot {
         let mut lengths = Vec::new();
         let store_len = measure_store(&self.view, &mut lengths);
@@ -57,8 +58,8 @@ impl StoreSnapshotCapture {
         MeasuredSnapshot { view: self.view.clone(), membership, store_len, lengths, bytes }
     }
 
-    /// Encodes the raft snapshot in memory. Takes time proportional to the size of the store: do not call it on an
-    /// async thread.
+    /// Encodes the raft snapshot in memory. Takes time proportional to the size of the store: do
+    /// not call it on an async thread.
     pub fn encode(&self, membership: &ClusterSnapshot) -> Bytes {
         let measured = self.measure(membership);
         let mut bytes = Vec::with_capacity(measured.bytes);
@@ -208,7 +209,8 @@ snapshot_tables! {
 }
 
 impl Tables {
-    /// Tables with these objects, outside of any store. For clients that run the code of managers on what they have listed.
+    /// Tables with these objects, outside of any store. For clients that run the code of managers
+    /// on what they have listed.
     pub fn from_objects(objects: StoreSnapshot) -> Result<Tables, RestoreError> {
         build(objects, &Tables::default())
     }
@@ -272,7 +274,8 @@ pub(crate) struct Restored {
 
 /// Decodes a snapshot and computes how it differs from `old`.
 pub(crate) fn restore(old: &Tables, bytes: &[u8]) -> Result<Restored, RestoreError> {
-    // Decode from a slice, which copies the fields. Otherwise a small field could keep the whole snapshot in memory.
+    // Decode from a slice, which copies the fields. Otherwise a small field could keep the whole
+    // snapshot in memory.
     let snapshot = Snapshot::decode(bytes)?;
     if snapshot.version != snapshot::Version::V0 as i32 {
         return Err(RestoreError::UnknownVersion { version: snapshot.version });

@@ -17,7 +17,8 @@ use crate::{
 const NODES: u32 = 1;
 const CLUSTERS: u32 = 5;
 
-/// The cluster object in an encoded snapshot, and the members of its raft group. `None` without a cluster.
+/// The cluster object in an encoded snapshot, and the members of its raft group. `None` without a
+/// cluster.
 ///
 /// # Errors
 /// `payload` is not a `Snapshot`.
@@ -40,7 +41,8 @@ pub fn cluster_in(payload: &[u8]) -> Result<Option<(Cluster, ClusterSnapshot)>, 
     Ok(cluster.map(|cluster| (cluster, membership)))
 }
 
-/// Replaces the membership and the cluster object in an encoded snapshot, and adds a node. Copies the snapshot.
+/// Replaces the membership and the cluster object in an encoded snapshot, and adds a node. Copies
+/// the snapshot.
 ///
 /// # Errors
 /// `payload` is not a `Snapshot`.

@@ -27,7 +27,8 @@ impl Proposer for Queue {
     }
 }
 
-/// Makes the store lead without a group. A task of the current runtime commits all proposals in order.
+/// Makes the store lead without a group. A task of the current runtime commits all proposals in
+/// order.
 pub fn lead_alone(store: &Store) -> Solo {
     let (sender, mut receiver) = mpsc::channel(QUEUE_MAX);
     let index = AtomicU64::new(store.view().version());

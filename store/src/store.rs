@@ -15,7 +15,8 @@ use crate::{
     writer::{PROPOSAL_BYTES_MAX, ProposalOutcome, Waiter, Writer},
 };
 
-/// Maximum bytes in flight. Proposals in flight are in memory twice, and a new leader may have to catch up on them.
+/// Maximum bytes in flight. Proposals in flight are in memory twice, and a new leader may have to
+/// catch up on them.
 pub const IN_FLIGHT_BYTES_MAX: usize = 32 << 20;
 /// Minimum bytes counted per proposal, which limits their number to 8,192.
 pub const IN_FLIGHT_BYTES_EACH_MIN: usize = 4 << 10;
@@ -23,7 +24,8 @@ pub const IN_FLIGHT_BYTES_EACH_MIN: usize = 4 << 10;
 pub const BATCH_CHANGES_MAX: usize = 200;
 /// Maximum bytes per proposal of a batch, as in SwarmKit: three quarters of the largest proposal.
 pub const BATCH_BYTES_MAX: usize = PROPOSAL_BYTES_MAX / 4 * 3;
-/// Maximum bytes of one part of a batch, which always fits after [`BATCH_BYTES_MAX`]. The rest is the entry's overhead.
+/// Maximum bytes of one part of a batch, which always fits after [`BATCH_BYTES_MAX`]. The rest is
+/// the entry's overhead.
 pub const BATCH_PART_BYTES_MAX: usize = PROPOSAL_BYTES_MAX / 4 - 64;
 
 /// Returns the time of day. Tests provide their own.
@@ -53,7 +55,8 @@ pub struct Store {
 }
 
 impl Store {
-    /// An empty store that follows. `clock` provides the objects' timestamps, `rng` the ids of log entries.
+    /// An empty store that follows. `clock` provides the objects' timestamps, `rng` the ids of log
+    /// entries.
     pub fn new(clock: Clock, rng: impl RngCore + Send + 'static) -> Store {
         let committed = Arc::<Committed>::default();
         Store {
@@ -70,7 +73,8 @@ impl Store {
         Store::new(Arc::new(SystemTime::now), StdRng::from_os_rng())
     }
 
-    /// The committed state. O(1); waits at most for an entry that is being applied, never for a transaction.
+    /// The committed state. O(1); waits at most for an entry that is being applied, never for a
+    /// transaction.
     pub fn view(&self) -> View {
         self.inner.committed.view()
     }
@@ -85,15 +89,16 @@ impl Store {
         self.inner.writer.lock().in_flight()
     }
 
-    /// Runs a transaction, on the leader only. Returns the closure's result after its changes are committed and visible
-    /// in [`view`](Store::view).
+    /// Runs a transaction, on the leader only. Returns the closure's result after its changes are
+    /// committed and visible in [`view`](Store::view).
     ///
-    /// The closure runs at most once, on the head, so it sees earlier transactions, committed or not. It must be fast,
-    /// because all writers wait for it, and must not call the store. Its result, or its error, is returned only after
-    /// everything that it may have read is committed. If that is not going to happen, the error is
-    /// [`UpdateError::Refused`].
+    /// The closure runs at most once, on the head, so it sees earlier transactions, committed or
+    /// not. It must be fast, because all writers wait for it, and must not call the store. Its
+    /// result, or its error, is returned only after everything that it may have read is committed.
+    /// If that is not going to happen, the error is [`UpdateError::Refused`].
     ///
-    /// If the future is dropped before the closure has run, nothing happens. After that, the write continues.
+    /// If the future is dropped before the closure has run, nothing happens. After that, the write
+    /// continues.
     pub async fn update<R, E>(
         &self,
         transaction: impl FnOnce(&mut Tx) -> Result<R, E>,
@@ -109,14 +114,14 @@ impl Store {
         }
     }
 
-    /// Runs the closure for each item, with many items per proposal (up to [`BATCH_CHANGES_MAX`] changes or
-    /// [`BATCH_BYTES_MAX`]). Returns a result per item, in order, when all are complete.
+    /// Runs the closure for each item, with many items per proposal (up to [`BATCH_CHANGES_MAX`]
+    /// changes or [`BATCH_BYTES_MAX`]). Returns a result per item, in order, when all are complete.
     ///
-    /// Each item is atomic: if the closure returns an error, its changes are reverted and the other items continue. The
-    /// batch as a whole is not atomic, and other transactions may run between its proposals. An item larger than
-    /// [`BATCH_PART_BYTES_MAX`] is refused as too large; see [`batch_of_any_size`](Store::batch_of_any_size). After a
-    /// refused proposal, the remaining items are refused without a call. The rules for the closure are those of
-    /// `update`.
+    /// Each item is atomic: if the closure returns an error, its changes are reverted and the other
+    /// items continue. The batch as a whole is not atomic, and other transactions may run between
+    /// its proposals. An item larger than [`BATCH_PART_BYTES_MAX`] is refused as too large; see
+    /// [`batch_of_any_size`](Store::batch_of_any_size). After a refused proposal, the remaining
+    /// items are refused without a call. The rules for the closure are those of `update`.
     ///
     /// If the future is dropped, proposals already made continue.
     pub async fn batch<T, R, E>(
@@ -164,8 +169,9 @@ impl Store {
         results
     }
 
-    /// Like [`batch`](Store::batch), but items that are too large for a batch get their own proposal, after the others.
-    /// For objects whose size the caller does not control: the limit per object is below that of a proposal.
+    /// Like [`batch`](Store::batch), but items that are too large for a batch get their own
+    /// proposal, after the others. For objects whose size the caller does not control: the limit
+    /// per object is below that of a proposal.
     pub async fn batch_of_any_size<T, R, E>(
         &self,
         items: &[T],
@@ -193,20 +199,22 @@ impl Store {
         writer.watches.watch_from(version, newest, selector)
     }
 
-    /// This manager leads in a new epoch and has applied everything up to its election. Transactions are accepted from
-    /// now on.
+    /// This manager leads in a new epoch and has applied everything up to its election.
+    /// Transactions are accepted from now on.
     pub fn lead(&self, epoch: u64, commit_index: u64, proposer: Arc<dyn Proposer>) {
         self.inner.writer.lock().lead(epoch, commit_index, proposer);
     }
 
-    /// This manager no longer leads. Callers of transactions in flight are told that the outcome is unknown.
+    /// This manager no longer leads. Callers of transactions in flight are told that the outcome is
+    /// unknown.
     pub fn follow(&self) {
         let notifications = self.inner.writer.lock().follow();
         notifications.deliver();
     }
 
-    /// The proposal with this ticket and all later ones of its epoch will not be committed. Transactions are refused
-    /// until the next [`lead`](Store::lead). A ticket that is not in flight is ignored.
+    /// The proposal with this ticket and all later ones of its epoch will not be committed.
+    /// Transactions are refused until the next [`lead`](Store::lead). A ticket that is not in
+    /// flight is ignored.
     pub fn refused(&self, ticket: u64, why: Refusal) {
         let notifications = self.inner.writer.lock().refused(ticket, why);
         notifications.deliver();
@@ -217,15 +225,16 @@ impl Store {
         self.apply_all([LogEntry { index, ticket, data: data.clone() }])
     }
 
-    /// Applies committed entries in log order. Many at once are cheaper than single ones. Entries without data only
-    /// advance the version.
+    /// Applies committed entries in log order. Many at once are cheaper than single ones. Entries
+    /// without data only advance the version.
     ///
-    /// For an entry that this store proposed, the changes computed earlier are committed. Any other entry is decoded
-    /// and applied, all or nothing. If proposals are in flight at that point, they were based on a state without that
-    /// entry. So they are dropped, their callers are told that the outcome is unknown, and transactions are refused
-    /// until the next [`lead`](Store::lead).
+    /// For an entry that this store proposed, the changes computed earlier are committed. Any other
+    /// entry is decoded and applied, all or nothing. If proposals are in flight at that point, they
+    /// were based on a state without that entry. So they are dropped, their callers are told that
+    /// the outcome is unknown, and transactions are refused until the next [`lead`](Store::lead).
     ///
-    /// An error is final: this replica has diverged and must stop. Entries before the failing one are applied.
+    /// An error is final: this replica has diverged and must stop. Entries before the failing one
+    /// are applied.
     pub fn apply_all(&self, entries: impl IntoIterator<Item = LogEntry>) -> Result<(), ApplyError> {
         let (notifications, result) = self.inner.writer.lock().apply(entries);
         notifications.deliver();
@@ -237,15 +246,17 @@ impl Store {
         StoreSnapshotCapture::new(self.view())
     }
 
-    /// Replaces all objects by a snapshot whose last log entry has this index. Returns the members of the raft group in
-    /// it. Watchers get the differences as one commit. On an error nothing changes.
+    /// Replaces all objects by a snapshot whose last log entry has this index. Returns the members
+    /// of the raft group in it. Watchers get the differences as one commit. On an error nothing
+    /// changes.
     pub fn restore(&self, index: u64, data: &[u8]) -> Result<ClusterSnapshot, RestoreError> {
         let (notifications, membership) = self.inner.writer.lock().restore(index, data)?;
         notifications.deliver();
         Ok(membership)
     }
 
-    /// Waits for capacity for the largest proposal. The unused part is released when the actual size is known.
+    /// Waits for capacity for the largest proposal. The unused part is released when the actual
+    /// size is known.
     async fn reserve(&self) -> Result<OwnedSemaphorePermit, Refusal> {
         let most = PROPOSAL_BYTES_MAX as u32;
         self.inner.room.clone().acquire_many_owned(most).await.map_err(|_| Refusal::ShuttingDown)

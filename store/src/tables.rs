@@ -1,5 +1,5 @@
-//! All objects at one point in time. Cloning is O(1) and shares all data. A change copies only what it touches, and
-//! only if a clone still shares it.
+//! All objects at one point in time. Cloning is O(1) and shares all data. A change copies only what
+//! it touches, and only if a clone still shares it.
 
 use std::sync::Arc;
 
@@ -43,8 +43,8 @@ impl<T: Object> Table<T> {
 
 macro_rules! tables {
     ($($Kind:ident $field:ident $Id:ident $tag:literal,)*) => {
-        /// All objects at one point in time, with queries. [`View`](crate::View) and [`Tx`](crate::Tx) dereference to
-        /// it, so functions that only read take this type.
+        /// All objects at one point in time, with queries. [`View`](crate::View) and
+        /// [`Tx`](crate::Tx) dereference to it, so functions that only read take this type.
         #[derive(Clone, Default)]
         pub struct Tables {
             $(pub(crate) $field: Arc<Table<$Kind>>,)*
@@ -74,7 +74,8 @@ impl Tables {
         T::table(self).objects.values()
     }
 
-    /// The matching objects, without duplicates. Ordered by id for `All` and `IdPrefix`, otherwise by their index.
+    /// The matching objects, without duplicates. Ordered by id for `All` and `IdPrefix`, otherwise
+    /// by their index.
     pub fn find<T: Object>(&self, by: By) -> Matches<'_, T> {
         let table = T::table(self);
         match by {
@@ -113,7 +114,8 @@ impl Tables {
         }
     }
 
-    /// The number of matching objects, or `limit` if there are more. One that matches several conditions counts for each.
+    /// The number of matching objects, or `limit` if there are more. One that matches several
+    /// conditions counts for each.
     pub fn count_up_to<T: Object>(&self, by: By, limit: usize) -> usize {
         match by {
             By::All => self.count::<T>().min(limit),

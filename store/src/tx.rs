@@ -44,8 +44,8 @@ impl Tx {
         Ok(self.record(change))
     }
 
-    /// Replaces an object and returns the stored one. The given object must have the version of the stored one. The
-    /// creation time is kept.
+    /// Replaces an object and returns the stored one. The given object must have the version of the
+    /// stored one. The creation time is kept.
     pub fn update<T: Object>(&mut self, mut object: T) -> Result<Arc<T>, StoreError> {
         if let Some(stored) = self.tables.get_text::<T>(object.id()) {
             let version_of = |m: &Meta| m.version.as_ref().map_or(0, |v| v.index);
@@ -92,9 +92,10 @@ impl Tx {
         self.version
     }
 
-    /// Identifies the history that this transaction continues. While it stays the same, everything written in earlier
-    /// transactions is still in these tables, unless a later write changed it. It changes when anything written was
-    /// reverted, refused or lost with the leadership. For callers that cache what they wrote.
+    /// Identifies the history that this transaction continues. While it stays the same, everything
+    /// written in earlier transactions is still in these tables, unless a later write changed it.
+    /// It changes when anything written was reverted, refused or lost with the leadership. For
+    /// callers that cache what they wrote.
     pub fn lineage(&self) -> u64 {
         self.lineage
     }

@@ -15,8 +15,8 @@ pub(crate) struct Version {
 
 /// The newest committed state, and the last view of it.
 ///
-/// It is modified in place, and copies only what a view still shares. So views are created on request, not for each
-/// commit, and should be dropped after use.
+/// It is modified in place, and copies only what a view still shares. So views are created on
+/// request, not for each commit, and should be dropped after use.
 #[derive(Default)]
 pub(crate) struct Committed {
     state: Mutex<State>,
@@ -45,8 +45,8 @@ impl Committed {
         self.state.lock().newest.tables.clone()
     }
 
-    /// Changes the newest state to another version. On an error the version stays the same. No view can show a partial
-    /// change.
+    /// Changes the newest state to another version. On an error the version stays the same. No view
+    /// can show a partial change.
     pub(crate) fn advance<R, E>(
         &self,
         version: u64,
@@ -61,8 +61,8 @@ impl Committed {
     }
 }
 
-/// An immutable state of the store. Free to create and clone. It keeps its objects in memory, so drop it after use. It
-/// dereferences to [`Tables`] for reading.
+/// An immutable state of the store. Free to create and clone. It keeps its objects in memory, so
+/// drop it after use. It dereferences to [`Tables`] for reading.
 #[derive(Clone)]
 pub struct View(Arc<Version>);
 

@@ -13,16 +13,17 @@ use crate::{
     selector::{Mask, Selector},
 };
 
-/// Maximum events in a watcher's queue. A leader that takes over 100,000 tasks writes bursts of some tens of thousands,
-/// and a watcher further behind is faster with a new view. Each commit counts as one more, so that the queue is bounded
-/// for small commits too.
+/// Maximum events in a watcher's queue. A leader that takes over 100,000 tasks writes bursts of
+/// some tens of thousands, and a watcher further behind is faster with a new view. Each commit
+/// counts as one more, so that the queue is bounded for small commits too.
 pub const WATCHER_EVENTS_MAX: usize = 65_536;
-/// Maximum size of these events as log entries: as many events of ordinary tasks, but fewer of large configs and secrets,
-/// which stay in memory until the watcher has read them.
+/// Maximum size of these events as log entries: as many events of ordinary tasks, but fewer of
+/// large configs and secrets, which stay in memory until the watcher has read them.
 pub const WATCHER_BYTES_MAX: usize = 128 << 20;
 /// Maximum commits in the history: half a minute of a busy cluster, hours of a quiet one.
 pub const HISTORY_COMMITS_MAX: usize = 10_000;
-/// Maximum size of the history as log entries. In memory, the previous versions of objects take about twice as much.
+/// Maximum size of the history as log entries. In memory, the previous versions of objects take
+/// about twice as much.
 pub const HISTORY_BYTES_MAX: usize = 2 << 20;
 
 /// State shared by a watcher and the store.

@@ -1,9 +1,10 @@
-//! The committed state and, on a leader, the head with the proposed transactions. Their locks are never held across an
-//! await.
+//! The committed state and, on a leader, the head with the proposed transactions. Their locks are
+//! never held across an await.
 //!
-//! Each state has its own tables, which are modified in place. When a transaction is committed, its changes are
-//! repeated on the committed tables by inserting the same objects. That is cheaper than keeping a version of the tables
-//! per transaction in flight, because every next one would have to copy what it touches.
+//! Each state has its own tables, which are modified in place. When a transaction is committed, its
+//! changes are repeated on the committed tables by inserting the same objects. That is cheaper than
+//! keeping a version of the tables per transaction in flight, because every next one would have to
+//! copy what it touches.
 
 use std::{collections::VecDeque, mem, sync::Arc};
 
@@ -19,7 +20,8 @@ use crate::{
 
 /// Maximum bytes of a proposal: 1.5 MiB, as in SwarmKit. Peers reject larger ones.
 pub const PROPOSAL_BYTES_MAX: usize = 3 << 19;
-/// Set in all request ids. SwarmKit's ids will stay below it for a long time, and 63 random bits do not collide.
+/// Set in all request ids. SwarmKit's ids will stay below it for a long time, and 63 random bits do
+/// not collide.
 const REQUEST_ID_HIGH_BIT: u64 = 1 << 63;
 
 /// The outcome of a proposal.
@@ -76,7 +78,8 @@ pub(crate) struct Writer {
     leading: Option<Leadership>,
     /// Ordered by ticket. Each builds on the one before, the first one on `committed`.
     pending: VecDeque<Pending>,
-    /// The committed state plus all pending transactions. `None` while a transaction uses it, and before the first one.
+    /// The committed state plus all pending transactions. `None` while a transaction uses it, and
+    /// before the first one.
     head: Option<Tables>,
     /// The lineage of the head; see [`Tx::lineage`].
     lineage: u64,
@@ -117,11 +120,11 @@ impl Writer {
         self.pending.len()
     }
 
-    /// Starts a transaction on the head. Return it with [`propose`](Writer::propose) or [`abort`](Writer::abort); if it
-    /// is lost instead, the next one rebuilds the head.
+    /// Starts a transaction on the head. Return it with [`propose`](Writer::propose) or
+    /// [`abort`](Writer::abort); if it is lost instead, the next one rebuilds the head.
     ///
-    /// Its version is at least the commit index, and greater than that of every earlier transaction in flight, so that
-    /// no two of them give an object the same version.
+    /// Its version is at least the commit index, and greater than that of every earlier transaction
+    /// in flight, so that no two of them give an object the same version.
     pub(crate) fn begin(&mut self) -> Result<Tx, Refusal> {
         let leading = self.leading.as_ref().ok_or(Refusal::NotLeader)?;
         let commit_index = leading.commit_index.max(self.committed.version());
@@ -142,7 +145,8 @@ impl Writer {
         (self.head, self.lineage) = (Some(tables), lineage);
     }
 
-    /// Proposes the transaction's changes and advances the head. Reverts them if the proposal is refused.
+    /// Proposes the transaction's changes and advances the head. Reverts them if the proposal is
+    /// refused.
     pub(crate) fn propose(
         &mut self,
         tx: Tx,
@@ -180,8 +184,9 @@ impl Writer {
         Ok(waiter)
     }
 
-    /// Proposes an entry under the next ticket. Returns the epoch and the entry as it will be in the log. `tables` is
-    /// the state after the entry: packing is switched on or off by the entry that says so.
+    /// Proposes an entry under the next ticket. Returns the epoch and the entry as it will be in
+    /// the log. `tables` is the state after the entry: packing is switched on or off by the entry
+    /// that says so.
     fn propose_entry(&mut self, entry: Bytes, tables: &Tables) -> Result<(u64, Bytes), Refusal> {
         let leading = self.leading.as_ref().ok_or(Refusal::NotLeader)?;
         if entry.len() > PROPOSAL_BYTES_MAX {
@@ -220,7 +225,8 @@ impl Writer {
         )
     }
 
-    /// Drops a refused transaction and all that build on it. Nothing more is proposed in this epoch.
+    /// Drops a refused transaction and all that build on it. Nothing more is proposed in this
+    /// epoch.
     pub(crate) fn refused(&mut self, ticket: u64, why: Refusal) -> Notifications {
         let Some(first) = self.pending.iter().position(|p| p.ticket == ticket) else {
             return Notifications::default();
@@ -248,8 +254,8 @@ impl Writer {
         )
     }
 
-    /// Applies committed entries in order, and notifies watchers after all are applied. Entries before a failing one
-    /// are applied.
+    /// Applies committed entries in order, and notifies watchers after all are applied. Entries
+    /// before a failing one are applied.
     pub(crate) fn apply(
         &mut self,
         entries: impl IntoIterator<Item = LogEntry>,

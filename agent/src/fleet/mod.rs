@@ -1,5 +1,5 @@
-//! Simulated workers in one process. Each has its own identity from the cluster's CA, obtained with a join token, and
-//! its own connection. Their tasks are simulated; the protocol is real.
+//! Simulated workers in one process. Each has its own identity from the cluster's CA, obtained with
+//! a join token, and its own connection. Their tasks are simulated; the protocol is real.
 
 mod identity;
 mod worker;
@@ -22,8 +22,8 @@ use crate::{
     simulated::{Nobody, SimulatedNode, SimulatedNodeConfig, Timers, Witness},
 };
 
-/// Maximum concurrent certificate requests. Each waits for a commit of the cluster, so a few in parallel are faster;
-/// more would only queue at the CA.
+/// Maximum concurrent certificate requests. Each waits for a commit of the cluster, so a few in
+/// parallel are faster; more would only queue at the CA.
 const JOINS_AT_ONCE: usize = 32;
 /// The default resources of a worker: enough for thousands of tasks with reservations.
 const CPUS: usize = 64;
@@ -113,8 +113,9 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Starts `count` workers and lets them join. Returns when all have certificates; for their sessions, see
-    /// [`Fleet::wait_until_registered`]. Safe to drop: nodes already created in the cluster then stay there as down.
+    /// Starts `count` workers and lets them join. Returns when all have certificates; for their
+    /// sessions, see [`Fleet::wait_until_registered`]. Safe to drop: nodes already created in the
+    /// cluster then stay there as down.
     pub async fn join(options: FleetOptions, count: usize) -> Result<Fleet, FleetError> {
         let managers = enroll::Remotes::new(options.managers.clone());
         let digest = Some(options.token.root());

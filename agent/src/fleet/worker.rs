@@ -93,7 +93,8 @@ impl Worker {
         }
     }
 
-    /// Links the worker to all managers, and reports the `usage` of each running task. Never returns; safe to drop.
+    /// Links the worker to all managers, and reports the `usage` of each running task. Never
+    /// returns; safe to drop.
     pub fn report_usage<U>(&self, seed: u64, mut usage: U) -> impl Future<Output = ()> + use<U>
     where
         U: FnMut(&TaskInfo) -> ResourceUsage,
@@ -121,14 +122,16 @@ impl Worker {
         }
     }
 
-    /// Disconnects the worker like a lost network: its agent stops without a word, and its tasks continue.
+    /// Disconnects the worker like a lost network: its agent stops without a word, and its tasks
+    /// continue.
     pub fn disconnect(&self) {
         if let Some(running) = self.running.lock().take() {
             running.abort();
         }
     }
 
-    /// Simulates a power failure: the agent and the tasks are gone. [`Worker::start`] restarts it without tasks.
+    /// Simulates a power failure: the agent and the tasks are gone. [`Worker::start`] restarts it
+    /// without tasks.
     pub fn crash(&self) {
         self.disconnect();
         self.node.crash();

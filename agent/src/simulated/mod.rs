@@ -1,8 +1,9 @@
-//! Nodes that simulate their tasks. Each task follows its [`script`], and its log is computed on request. A running
-//! task takes some hundred bytes and no CPU time.
+//! Nodes that simulate their tasks. Each task follows its [`script`], and its log is computed on
+//! request. A running task takes some hundred bytes and no CPU time.
 //!
-//! A [`SimulatedNode`] is the executor of an agent. All nodes of a process share their [`Timers`]. A [`Witness`]
-//! observes their assignments and task states; [`Invariants`] is one that checks rules.
+//! A [`SimulatedNode`] is the executor of an agent. All nodes of a process share their [`Timers`].
+//! A [`Witness`] observes their assignments and task states; [`Invariants`] is one that checks
+//! rules.
 
 mod invariants;
 mod node;

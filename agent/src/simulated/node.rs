@@ -61,7 +61,8 @@ struct State {
     reporter: Option<Reporter>,
 }
 
-/// Ids of the secrets and configs on this node. Their contents are not used, so they are not stored.
+/// Ids of the secrets and configs on this node. Their contents are not used, so they are not
+/// stored.
 pub(super) type Held = BTreeSet<String>;
 
 impl SimulatedNode {
@@ -97,8 +98,8 @@ impl SimulatedNode {
         self.state.lock().held.iter().cloned().collect()
     }
 
-    /// Ends all tasks without a report, like a crash of the machine. Tasks that managers still consider running fail
-    /// when they are assigned again.
+    /// Ends all tasks without a report, like a crash of the machine. Tasks that managers still
+    /// consider running fail when they are assigned again.
     pub fn crash(&self) {
         let mut state = self.state.lock();
         for task in std::mem::take(&mut state.tasks).values().filter(|t| !t.lifecycle.ended()) {

@@ -14,12 +14,14 @@
 //! | `jitter=SHARE` | varies every duration by up to this share, chosen likewise | exact |
 //! | `log=TIME` | interval between log lines while it runs | 1s |
 //!
-//! Times are written as `200ms`, `1m 5s` or `2h`. If a time has a space, separate the clauses by commas.
+//! Times are written as `200ms`, `1m 5s` or `2h`. If a time has a space, separate the clauses by
+//! commas.
 //!
-//! The script of a task is the first of these that exists: the container's label `skep.sim`; its environment variable
-//! `SKEP_SIM`; its arguments or command, if the image begins with `sim:`; and the image itself, if it is `sim:run` (no
-//! clauses), `sim:job` (`run=1s`), `sim:crash` (`run=1s exit=137`), `sim:fail` (`fail=prepare`) or `sim:slow`
-//! (`prepare=5s start=5s stop=5s`). With any other image, the task runs until it is stopped.
+//! The script of a task is the first of these that exists: the container's label `skep.sim`; its
+//! environment variable `SKEP_SIM`; its arguments or command, if the image begins with `sim:`; and
+//! the image itself, if it is `sim:run` (no clauses), `sim:job` (`run=1s`), `sim:crash`
+//! (`run=1s exit=137`), `sim:fail` (`fail=prepare`) or `sim:slow` (`prepare=5s start=5s stop=5s`).
+//! With any other image, the task runs until it is stopped.
 
 use std::time::Duration;
 
@@ -39,7 +41,8 @@ pub const VARIABLE: &str = "SKEP_SIM";
 pub const IMAGE_PREFIX: &str = "sim:";
 /// Maximum time in a script: longer than any test, and safe for clock arithmetic.
 const TIME_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
-/// Minimum interval between log lines. A task that has run for a day then has fewer than a hundred million.
+/// Minimum interval between log lines. A task that has run for a day then has fewer than a hundred
+/// million.
 const LOG_INTERVAL_MIN: Duration = Duration::from_millis(1);
 
 /// The parsed script of a task.
@@ -164,7 +167,8 @@ impl Script {
         Ok(script)
     }
 
-    /// The script of a single task, with its random choices made. Depends only on the seed and the task id.
+    /// The script of a single task, with its random choices made. Depends only on the seed and the
+    /// task id.
     pub fn plan(&self, seed: u64, task: TaskId) -> Script {
         if self.jitter == 0.0 && self.chance == 1.0 {
             return self.clone();

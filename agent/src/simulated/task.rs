@@ -102,7 +102,8 @@ impl SimulatedTask {
         }
     }
 
-    /// The status to report if the managers have forgotten that the task has ended, as after a restore.
+    /// The status to report if the managers have forgotten that the task has ended, as after a
+    /// restore.
     pub fn forgotten_end(&self, assigned: &Task, wall: SystemTime) -> Option<TaskStatus> {
         let is_alive = |status: &TaskStatus| status.state() <= TaskState::Running;
         (self.has_arrived_ended && assigned.status.as_ref().is_some_and(is_alive))
@@ -217,7 +218,8 @@ impl SimulatedTask {
     }
 }
 
-/// The error of a task that managers consider started, but that this node does not have, because it was restarted.
+/// The error of a task that managers consider started, but that this node does not have, because it
+/// was restarted.
 fn lost(state: TaskState) -> Option<String> {
     let started = (TaskState::Starting..=TaskState::Running).contains(&state);
     started.then(|| "the node was restarted and the task is gone".to_owned())

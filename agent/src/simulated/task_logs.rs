@@ -1,4 +1,5 @@
-//! Logs of simulated tasks. Lines are computed from the task's running time when requested, and never stored.
+//! Logs of simulated tasks. Lines are computed from the task's running time when requested, and
+//! never stored.
 
 use std::{
     collections::BTreeSet,

@@ -1,5 +1,5 @@
-//! Timers for all simulated tasks of a process: a heap of deadlines, and a single future that waits for the earliest. A
-//! waiting task takes an entry here, not a timer of the runtime.
+//! Timers for all simulated tasks of a process: a heap of deadlines, and a single future that waits
+//! for the earliest. A waiting task takes an entry here, not a timer of the runtime.
 
 use std::{
     cmp::Reverse,

@@ -5,8 +5,8 @@ use skep_proto::swarmkit::{TaskState, update_task_status_request::TaskStatusUpda
 use super::{node::SimulatedNode, task::TaskInfo};
 use crate::executor::Assignments;
 
-/// Observes the assignments and task states of simulated nodes. Called from many threads, but one at a time per node.
-/// Must not block.
+/// Observes the assignments and task states of simulated nodes. Called from many threads, but one
+/// at a time per node. Must not block.
 pub trait Witness: Send + Sync + 'static {
     /// A session has started.
     fn registered(&self, node: &SimulatedNode, session_id: &str) {

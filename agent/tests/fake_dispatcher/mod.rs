@@ -1,4 +1,5 @@
-//! A dispatcher that does as a test says, behind a pipe in memory: real messages, and a time that the test owns.
+//! A dispatcher that does as a test says, behind a pipe in memory: real messages, and a time that
+//! the test owns.
 
 use std::{
     io,

@@ -10,7 +10,8 @@ use skep_ca::users::UserToken;
 use tonic::{body::Body, transport};
 use tower::Service;
 
-/// The address of the browser for which the dashboard calls. Only root on the control socket can claim one.
+/// The address of the browser for which the dashboard calls. Only root on the control socket can
+/// claim one.
 pub const BROWSER_ADDR: HeaderName = HeaderName::from_static("skep-browser-addr");
 
 /// The user on whose behalf calls are made.

@@ -1,4 +1,5 @@
-//! The two directions of a call to a container. Clients and nodes use the same ones, and the manager between them passes frames on.
+//! The two directions of a call to a container. Clients and nodes use the same ones, and the
+//! manager between them passes frames on.
 
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, stream};
@@ -21,7 +22,8 @@ const QUEUED_FRAMES: usize = 4;
 /// The largest response that is read whole.
 const BODY_BYTES_MAX: usize = 16 << 20;
 
-/// Starts a call. It ends when both halves are dropped; dropping the sender alone is no end of the input.
+/// Starts a call. It ends when both halves are dropped; dropping the sender alone is no end of the
+/// input.
 pub async fn open(
     backend: &Backend,
     call: ContainerCall,
@@ -37,14 +39,16 @@ pub async fn open(
     Ok((sender, response?.into_inner().into()))
 }
 
-/// Makes a call without input, and returns the response body. An error of the engine becomes a status.
+/// Makes a call without input, and returns the response body. An error of the engine becomes a
+/// status.
 pub async fn ask(backend: &Backend, call: ContainerCall) -> Result<Vec<u8>, Status> {
     let (_sender, mut receiver) = open(backend, call).await?;
     receiver.success().await?;
     receiver.body().await
 }
 
-/// The sending half. When the other side no longer reads, frames are dropped: the receiving half tells why.
+/// The sending half. When the other side no longer reads, frames are dropped: the receiving half
+/// tells why.
 #[derive(Clone)]
 pub struct FrameSender(mpsc::Sender<ContainerFrame>);
 

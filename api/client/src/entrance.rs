@@ -2,10 +2,12 @@
 
 use std::{fmt, net::IpAddr, sync::Arc};
 
-/// The first word of the dashboard's `user-agent`, by which a daemon tells it from other clients of the control socket.
+/// The first word of the dashboard's `user-agent`, by which a daemon tells it from other clients of
+/// the control socket.
 pub const DASHBOARD_USER_AGENT: &str = "skep-dashboard";
 
-/// How a call reached a daemon, and what is known about the client there. It is an extension of the request.
+/// How a call reached a daemon, and what is known about the client there. It is an extension of the
+/// request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entrance {
     /// The control socket.

@@ -1,8 +1,9 @@
 //! Clients of a manager's gRPC services, shared by the Engine API, `skep` and the dashboard.
 //!
-//! A `backend` reaches the services, in this process or through a socket. `events` and `log_stream` follow its streams.
-//! `machines` presents a daemon and its engine as one node. An `entrance` says how a call reached the daemon, and an
-//! `identity` who made it. A `channel` adds a token to calls, and `sign_in` gets one from a provider.
+//! A `backend` reaches the services, in this process or through a socket. `events` and `log_stream`
+//! follow its streams. `machines` presents a daemon and its engine as one node. An `entrance` says
+//! how a call reached the daemon, and an `identity` who made it. A `channel` adds a token to calls,
+//! and `sign_in` gets one from a provider.
 
 #![forbid(unsafe_code)]
 

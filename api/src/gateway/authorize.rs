@@ -1,10 +1,10 @@
-//! Authorization: decides from the connection's certificate, the forwarding metadata, this node's identity and the list
-//! of removed nodes whether a caller may call a method. A pure function.
+//! Authorization: decides from the connection's certificate, the forwarding metadata, this node's
+//! identity and the list of removed nodes whether a caller may call a method. A pure function.
 //!
-//! The rules are SwarmKit's, with two gaps closed. SwarmKit checks only the forwarding manager against the list of
-//! removed nodes, so a removed worker is still served through a follower; here the original caller is checked too. And
-//! SwarmKit accepts a manager's certificate until it expires, even if the node was demoted; here the node's current
-//! role counts.
+//! The rules are SwarmKit's, with two gaps closed. SwarmKit checks only the forwarding manager
+//! against the list of removed nodes, so a removed worker is still served through a follower; here
+//! the original caller is checked too. And SwarmKit accepts a manager's certificate until it
+//! expires, even if the node was demoted; here the node's current role counts.
 
 use skep_proto::access::Access;
 use tonic::Status;
@@ -60,7 +60,8 @@ impl From<Denied> for Status {
 /// Whether a demoted node's manager certificate is still accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FormerManagers {
-    /// Yes: this manager may not know yet that the node was promoted, or the raft group knows its members better.
+    /// Yes: this manager may not know yet that the node was promoted, or the raft group knows its
+    /// members better.
     Admitted,
     /// No.
     Refused,
@@ -68,8 +69,9 @@ pub enum FormerManagers {
 
 /// Determines the effective caller of a request.
 ///
-/// On methods that are open to everyone, no one is rejected. A caller that fails authorization is anonymous there, so a
-/// removed node, or one with false forwarding metadata, has no advantage over one without a certificate.
+/// On methods that are open to everyone, no one is rejected. A caller that fails authorization is
+/// anonymous there, so a removed node, or one with false forwarding metadata, has no advantage over
+/// one without a certificate.
 pub fn authorize(
     access: Access,
     peer: &Caller,
@@ -179,7 +181,8 @@ fn was_demoted(
     for_managers && former == FormerManagers::Refused && blacklist.is_demoted(node_id)
 }
 
-/// The OUs that may call a method. On a method that is open to everyone, any known role is accepted for identification.
+/// The OUs that may call a method. On a method that is open to everyone, any known role is accepted
+/// for identification.
 fn roles(access: Access) -> &'static [&'static str] {
     match (access.worker || access.insecure, access.manager || access.insecure) {
         (true, true) => &[WORKER_UNIT, MANAGER_UNIT],

@@ -7,11 +7,13 @@ use tonic::Status;
 
 use crate::leader::{Leader, LeaderRoute};
 
-/// The error if too few managers are online. Users and scripts match on it, so the text is SwarmKit's.
+/// The error if too few managers are online. Users and scripts match on it, so the text is
+/// SwarmKit's.
 pub const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. \
      Make sure more than half of the managers are online.";
 
-/// Seconds without a leader after which an election is unlikely to succeed: more than two of the longest elections.
+/// Seconds without a leader after which an election is unlikely to succeed: more than two of the
+/// longest elections.
 pub(super) const LOST_QUORUM_TICKS: u32 = 10;
 
 /// Polling interval without a notification; the same as SwarmKit's.
@@ -19,8 +21,8 @@ const POLL: Duration = Duration::from_secs(1);
 
 /// Waits until there is a leader: [`Leader::Local`] or [`Leader::Remote`].
 ///
-/// Fails with `UNAVAILABLE` and [`NO_LEADER`] if there has been none for too long, and with `DEADLINE_EXCEEDED` at the
-/// deadline. Safe to drop.
+/// Fails with `UNAVAILABLE` and [`NO_LEADER`] if there has been none for too long, and with
+/// `DEADLINE_EXCEEDED` at the deadline. Safe to drop.
 pub(super) async fn await_leader(
     route: &dyn LeaderRoute,
     until: Instant,

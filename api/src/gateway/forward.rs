@@ -1,20 +1,24 @@
-//! Forwards a call to the leader. Frames, trailers and status pass through unchanged in both directions.
+//! Forwards a call to the leader. Frames, trailers and status pass through unchanged in both
+//! directions.
 //!
-//! **At most once.** A unary call is retried only if the first attempt was certainly not executed, or if repeating it
-//! is harmless ([`Route::repeatable`]). It was not executed if there was no connection, if it was not sent, or if the
-//! manager refused it because it does not lead (which can be this manager too). Otherwise the caller is told that the
-//! call may or may not have been executed. SwarmKit retries every unary call whose connection broke, and may create a
-//! service twice. A call with a streaming response is retried only for a short time ([`STREAM_RETRY_TIMEOUT`]), and
-//! never after the stream was opened, because its callers know how to start over. A call with a streaming request is
-//! never retried.
+//! **At most once.** A unary call is retried only if the first attempt was certainly not executed,
+//! or if repeating it is harmless ([`Route::repeatable`]). It was not executed if there was no
+//! connection, if it was not sent, or if the manager refused it because it does not lead (which can
+//! be this manager too). Otherwise the caller is told that the call may or may not have been
+//! executed. SwarmKit retries every unary call whose connection broke, and may create a service
+//! twice. A call with a streaming response is retried only for a short time
+//! ([`STREAM_RETRY_TIMEOUT`]), and never after the stream was opened, because its callers know how
+//! to start over. A call with a streaming request is never retried.
 //!
-//! **Stock leaders** do not support Skep's own services. Most answer from the cluster's state, so this manager answers
-//! the call itself.
+//! **Stock leaders** do not support Skep's own services. Most answer from the cluster's state, so
+//! this manager answers the call itself.
 //!
-//! **A leader that stops responding** is waited for until another manager leads. Streams from it end then too.
+//! **A leader that stops responding** is waited for until another manager leads. Streams from it
+//! end then too.
 //!
-//! **Cancellation.** Dropping the future or the response body resets the stream to the leader. If the leader ends the
-//! call, it ends for the caller. A broken connection is reported as `UNAVAILABLE` in the trailers.
+//! **Cancellation.** Dropping the future or the response body resets the stream to the leader. If
+//! the leader ends the call, it ends for the caller. A broken connection is reported as
+//! `UNAVAILABLE` in the trailers.
 
 use std::{error::Error, sync::Arc, time::Duration};
 
@@ -45,19 +49,19 @@ use crate::{
 /// Maximum size of a forwarded unary request including its frame header; SwarmKit's limit.
 pub const MAX_UNARY_BYTES: usize = super::MAX_MESSAGE_BYTES + 5;
 
-/// Total time for finding a leader and retrying a call without a deadline: two elections of a stock cluster and the
-/// response. The same as SwarmKit's timeout for raft requests.
+/// Total time for finding a leader and retrying a call without a deadline: two elections of a stock
+/// cluster and the response. The same as SwarmKit's timeout for raft requests.
 pub const FORWARD_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// How long a call with a streaming response is retried while the leader is unreachable. Workers open their sessions
-/// with such a call and a timeout of 5 s. If it failed at once after a leader's death, workers would back off for
-/// longer than the next election takes.
+/// How long a call with a streaming response is retried while the leader is unreachable. Workers
+/// open their sessions with such a call and a timeout of 5 s. If it failed at once after a leader's
+/// death, workers would back off for longer than the next election takes.
 pub const STREAM_RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Delay between attempts without a notification of a leader change; the same as SwarmKit's.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// The first delay after a refusal; it doubles up to [`RETRY_INTERVAL`]. A new leader refuses writes until its first entry
-/// is committed, and its followers are not notified of that.
+/// The first delay after a refusal; it doubles up to [`RETRY_INTERVAL`]. A new leader refuses
+/// writes until its first entry is committed, and its followers are not notified of that.
 const REFUSED_RETRY_DELAY: Duration = Duration::from_millis(5);
 
 const REDIRECTED: &str = "more than one redirect to leader from: ";
@@ -195,7 +199,8 @@ fn answer(
     }
 }
 
-/// A call is forwarded only once. If two managers each considered the other the leader, it would circulate for ever.
+/// A call is forwarded only once. If two managers each considered the other the leader, it would
+/// circulate for ever.
 fn refuse_second_redirect(headers: &HeaderMap) -> Result<(), Status> {
     match redirects(headers) {
         Some(from) => Err(Status::resource_exhausted(format!("{REDIRECTED}{from}"))),
@@ -203,14 +208,16 @@ fn refuse_second_redirect(headers: &HeaderMap) -> Result<(), Status> {
     }
 }
 
-/// Whether the receiving manager refused to forward the call again, which means that no one has executed it.
+/// Whether the receiving manager refused to forward the call again, which means that no one has
+/// executed it.
 fn was_redirected_again(response: &Response<Body>) -> bool {
     Status::from_header_map(response.headers()).is_some_and(|status| {
         status.code() == Code::ResourceExhausted && status.message().starts_with(REDIRECTED)
     })
 }
 
-/// Whether the leader is a stock manager that does not support the service, and any manager can answer.
+/// Whether the leader is a stock manager that does not support the service, and any manager can
+/// answer.
 fn is_unknown_to_leader(route: &Route, response: &Response<Body>) -> bool {
     route.is_ours()
         && route.remote == Exposure::Here

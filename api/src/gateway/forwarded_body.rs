@@ -1,4 +1,5 @@
-//! The body of a forwarded response. Passes frames through, and adds a status if the connection breaks.
+//! The body of a forwarded response. Passes frames through, and adds a status if the connection
+//! breaks.
 
 use std::{
     pin::Pin,
@@ -11,8 +12,8 @@ use http::HeaderMap;
 use http_body::{Frame, SizeHint};
 use tonic::{Status, body::Body};
 
-/// Ends with a status in the trailers if the connection to the leader breaks, or if the stream must end. Otherwise the
-/// caller would only see a reset stream.
+/// Ends with a status in the trailers if the connection to the leader breaks, or if the stream must
+/// end. Otherwise the caller would only see a reset stream.
 pub(super) struct ForwardedBody {
     /// `None` after the end.
     body: Option<Body>,

@@ -1,9 +1,10 @@
 //! The gateway: authenticates, authorizes and routes every request on both listeners.
 //!
-//! In this order: it finds the method and checks that the listener offers it; determines the caller; authorizes it; and
-//! forwards the call if only the leader serves it and another manager leads. The listener stores the connection's
-//! [`Caller`] in the request's extensions. The gateway replaces it by the effective caller, which services read.
-//! Forwarding metadata never reaches a service.
+//! In this order: it finds the method and checks that the listener offers it; determines the
+//! caller; authorizes it; and forwards the call if only the leader serves it and another manager
+//! leads. The listener stores the connection's [`Caller`] in the request's extensions. The gateway
+//! replaces it by the effective caller, which services read. Forwarding metadata never reaches a
+//! service.
 
 mod authorize;
 mod await_leader;
@@ -96,8 +97,9 @@ impl<S> Gateway<S> {
         Self { listener, context: Arc::new(state), services }
     }
 
-    /// Ends forwarded streams with `UNAVAILABLE` when this manager stops, so that their callers switch to another
-    /// manager at once, and not only after the listener's grace period. Local services end their own streams.
+    /// Ends forwarded streams with `UNAVAILABLE` when this manager stops, so that their callers
+    /// switch to another manager at once, and not only after the listener's grace period. Local
+    /// services end their own streams.
     #[must_use]
     pub fn until(mut self, stop: CancellationToken) -> Self {
         self.context =
@@ -105,8 +107,8 @@ impl<S> Gateway<S> {
         self
     }
 
-    /// Authorizes a request, and stores the effective caller in its extensions. [`Service::call`] begins with this; use it
-    /// alone for a call that reaches its handler without encoded messages.
+    /// Authorizes a request, and stores the effective caller in its extensions. [`Service::call`]
+    /// begins with this; use it alone for a call that reaches its handler without encoded messages.
     pub fn admit(&self, request: &mut Request<Body>) -> Result<&'static Route, Status> {
         let path = request.uri().path();
         let route = routes::route(path)
@@ -143,9 +145,10 @@ impl<S> Gateway<S> {
 }
 
 impl<S> Gateway<S> {
-    /// Whether to accept manager certificates of demoted nodes. The raft services do, because the raft group knows its
-    /// members better than the store. So does a manager that only forwards the call: its store may be outdated and
-    /// still list a node as a worker that was just promoted. The leader checks again, also for a join of the raft group.
+    /// Whether to accept manager certificates of demoted nodes. The raft services do, because the
+    /// raft group knows its members better than the store. So does a manager that only forwards the
+    /// call: its store may be outdated and still list a node as a worker that was just promoted.
+    /// The leader checks again, also for a join of the raft group.
     fn former_managers(&self, route: &Route) -> FormerManagers {
         let decided_here = route.on(self.listener) == Exposure::Here
             || self.context.leader.leader() == Leader::Local;

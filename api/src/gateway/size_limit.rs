@@ -1,7 +1,7 @@
 //! Limits the size of unary requests before they are read.
 //!
-//! The servers behind the gateway would reject them too, but with a different status code than a forwarding manager or
-//! SwarmKit.
+//! The servers behind the gateway would reject them too, but with a different status code than a
+//! forwarding manager or SwarmKit.
 
 use futures::StreamExt as _;
 use http_body_util::{BodyStream, StreamBody};
@@ -12,7 +12,8 @@ pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 /// Length of the header before a message: a compression flag and the length.
 const HEADER_BYTES: usize = 5;
 
-/// The body of a unary request. Fails with `RESOURCE_EXHAUSTED` if the message is larger than [`MAX_MESSAGE_BYTES`].
+/// The body of a unary request. Fails with `RESOURCE_EXHAUSTED` if the message is larger than
+/// [`MAX_MESSAGE_BYTES`].
 pub(super) fn limited(body: Body) -> Body {
     let mut header = MessageHeader::default();
     let frames = BodyStream::new(body).map(move |frame| {

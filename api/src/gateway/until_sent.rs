@@ -11,7 +11,8 @@ use tonic::body::Body;
 #[derive(Clone)]
 pub struct UntilSent(pub Arc<DropGuard>);
 
-/// Moves the [`UntilSent`] of a response into its body, which is dropped if the caller does not read it.
+/// Moves the [`UntilSent`] of a response into its body, which is dropped if the caller does not
+/// read it.
 pub(super) fn attach(mut response: Response<Body>) -> Response<Body> {
     let Some(guard) = response.extensions_mut().remove::<UntilSent>() else { return response };
     response.map(|body| Body::new(ExpiringBody::new(body, guard)))

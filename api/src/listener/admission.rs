@@ -1,8 +1,9 @@
 //! Admission control: nodes connect no faster than they are served.
 //!
-//! When a manager is lost all its workers connect again, and each gives up after 5 s. If all were served at once, all would
-//! be too late, and come again. So only a few hundred are between their handshake and their first answer, and workers that
-//! are still connected are sent away only while there is room for them.
+//! When a manager is lost all its workers connect again, and each gives up after 5 s. If all were
+//! served at once, all would be too late, and come again. So only a few hundred are between their
+//! handshake and their first answer, and workers that are still connected are sent away only while
+//! there is room for them.
 
 use std::{pin::pin, time::Duration};
 
@@ -11,12 +12,12 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// Maximum concurrent handshakes, counted from the peer's first message, so that idle connections do not count. A worker
-/// keeps its place until its first call is answered. That takes a millisecond of CPU; more at a time would only delay all
-/// of them.
+/// Maximum concurrent handshakes, counted from the peer's first message, so that idle connections
+/// do not count. A worker keeps its place until its first call is answered. That takes a
+/// millisecond of CPU; more at a time would only delay all of them.
 pub const HANDSHAKES_MAX: usize = 256;
-/// Further places for those that say they are managers: without their connections no worker gets an answer. Whoever lies
-/// gains only such a place.
+/// Further places for those that say they are managers: without their connections no worker gets an
+/// answer. Whoever lies gains only such a place.
 const MANAGER_HANDSHAKES_MAX: usize = 64;
 /// How long a connection waits for a place. Later, its worker would give up before the answer.
 pub(super) const PLACE_WAIT_MAX: Duration = Duration::from_secs(4);
@@ -34,7 +35,8 @@ pub(super) struct Place<'a> {
 }
 
 impl Drop for Place<'_> {
-    /// The connection that came last is next. In the order of arrival, each would be served just before it gives up.
+    /// The connection that came last is next. In the order of arrival, each would be served just
+    /// before it gives up.
     fn drop(&mut self) {
         drop(self.permit.take());
         self.freed.notify_last();
@@ -76,8 +78,8 @@ impl Admission {
         timeout(PLACE_WAIT_MAX, waiting).await.ok()
     }
 
-    /// Resolves when one more worker may be told to connect again. It may choose another manager, but the places of all
-    /// managers wait for the same leader. Safe to drop.
+    /// Resolves when one more worker may be told to connect again. It may choose another manager,
+    /// but the places of all managers wait for the same leader. Safe to drop.
     pub async fn dismissal(&self) {
         let turn = async {
             let _turn = self.dismissals.acquire().await;

@@ -13,10 +13,11 @@ use tower::{Service, ServiceExt as _};
 use super::observed::Observed;
 use crate::{caller::Caller, disconnect::ConnectionState};
 
-/// Maximum concurrent calls on a manager's connection. It carries the forwarded calls of all its workers: two streams
-/// each, for up to ten thousand workers.
+/// Maximum concurrent calls on a manager's connection. It carries the forwarded calls of all its
+/// workers: two streams each, for up to ten thousand workers.
 pub const MANAGER_STREAMS_MAX: u32 = 65_536;
-/// Maximum concurrent calls on a connection without a certificate, which can only call three unary methods.
+/// Maximum concurrent calls on a connection without a certificate, which can only call three unary
+/// methods.
 pub const ANONYMOUS_STREAMS_MAX: u32 = 16;
 
 /// Grace period for open calls after the listener was stopped.
@@ -26,8 +27,8 @@ pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(8);
 const SEND_BUFFER_BYTES: usize = 64 * 1024;
 /// Maximum size of a call's headers. SwarmKit's need much less than a kilobyte.
 pub(super) const HEADER_LIST_BYTES_MAX: u32 = 64 * 1024;
-/// Keepalive interval. Together with [`KEEPALIVE_TIMEOUT`], it detects a peer that does not respond although its
-/// machine is up. Long enough for ten thousand idle connections.
+/// Keepalive interval. Together with [`KEEPALIVE_TIMEOUT`], it detects a peer that does not respond
+/// although its machine is up. Long enough for ten thousand idle connections.
 pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(120);
 /// The interval for managers, which are few, and whose connections carry many callers' calls.
 const MANAGER_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -39,10 +40,12 @@ struct ConnectionQuota {
     streams: u32,
     /// Flow control window of a stream.
     stream_window_bytes: u32,
-    /// Flow control window of the connection. Hundreds of times a stream's: a stream of logs waits for a client that does
-    /// not read, and so many of them must not hold up the heartbeats beside them.
+    /// Flow control window of the connection. Hundreds of times a stream's: a stream of logs waits
+    /// for a client that does not read, and so many of them must not hold up the heartbeats beside
+    /// them.
     connection_window_bytes: u32,
-    /// What is remembered of the caller's headers. Go's clients add the timeout of each call, which is never the same.
+    /// What is remembered of the caller's headers. Go's clients add the timeout of each call, which
+    /// is never the same.
     header_table_bytes: u32,
     keepalive_interval: Duration,
 }
@@ -68,8 +71,8 @@ const ANONYMOUS: ConnectionQuota = ConnectionQuota {
     keepalive_interval: KEEPALIVE_INTERVAL,
 };
 
-/// Serves a connection until the peer closes it, or until at most [`SHUTDOWN_GRACE`] after `stop`. Dropping the future
-/// closes it at once.
+/// Serves a connection until the peer closes it, or until at most [`SHUTDOWN_GRACE`] after `stop`.
+/// Dropping the future closes it at once.
 pub(super) fn serve<IO, S>(
     io: IO,
     caller: Caller,
@@ -106,10 +109,12 @@ where
         .max_send_buf_size(SEND_BUFFER_BYTES)
         .max_header_list_size(HEADER_LIST_BYTES_MAX)
         .header_table_size(quota.header_table_bytes)
-        // gRPC does not use it, and each second's value would take a place in the connection's header table.
+        // gRPC does not use it, and each second's value would take a place in the connection's
+        // header table.
         .auto_date_header(false)
-        // Many callers cancel at the same time if there was no response for a while. That is not an attack, so every
-        // open call may be cancelled. By default the connection would be closed after 20.
+        // Many callers cancel at the same time if there was no response for a while. That is not an
+        // attack, so every open call may be cancelled. By default the connection would be closed
+        // after 20.
         .max_pending_accept_reset_streams(quota.streams as usize)
         .max_local_error_reset_streams(quota.streams as usize)
         .keep_alive_interval(quota.keepalive_interval)
@@ -118,7 +123,8 @@ where
     until_stopped(Box::pin(connection), |connection| connection.graceful_shutdown(), from, stop)
 }
 
-/// Runs a connection to its end. After `stop` it calls `shut_down`, and waits for at most [`SHUTDOWN_GRACE`].
+/// Runs a connection to its end. After `stop` it calls `shut_down`, and waits for at most
+/// [`SHUTDOWN_GRACE`].
 pub(super) async fn until_stopped<C: Future<Output = Result<(), impl Display>>>(
     mut connection: Pin<Box<C>>,
     shut_down: impl FnOnce(Pin<&mut C>),

@@ -1,7 +1,8 @@
 //! The control socket: a unix socket that only its owner may open.
 //!
-//! It accepts plain HTTP/2, and TLS without a client certificate, which SwarmKit's own clients use although nothing is
-//! verified. The first byte distinguishes them: a TLS handshake begins with 0x16, the HTTP/2 preface with `P`.
+//! It accepts plain HTTP/2, and TLS without a client certificate, which SwarmKit's own clients use
+//! although nothing is verified. The first byte distinguishes them: a TLS handshake begins with
+//! 0x16, the HTTP/2 preface with `P`.
 
 use std::{
     convert::Infallible,
@@ -41,7 +42,8 @@ const TLS_HANDSHAKE: u8 = 0x16;
 const HTTP2_PREFACE: u8 = b'P';
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// A bound control socket that does not serve yet. Its file is removed when the value is dropped or serving ends.
+/// A bound control socket that does not serve yet. Its file is removed when the value is dropped or
+/// serving ends.
 pub struct ControlSocket {
     listener: Listener,
     tls: Arc<dyn ServerTls>,
@@ -52,8 +54,8 @@ pub struct ControlSocket {
 }
 
 impl ControlSocket {
-    /// Creates the socket with mode 0600, replacing a stale one. Before the node has a certificate, only plain HTTP/2
-    /// is accepted.
+    /// Creates the socket with mode 0600, replacing a stale one. Before the node has a certificate,
+    /// only plain HTTP/2 is accepted.
     pub fn bind(path: impl AsRef<Path>, tls: Arc<dyn ServerTls>) -> Result<Self, BindError> {
         let path = path.as_ref().to_owned();
         let (listener, file) = match simulated::current() {
@@ -80,8 +82,8 @@ impl ControlSocket {
         self.stats.clone()
     }
 
-    /// Serves until `stop`, then lets open calls finish for at most [`connection::SHUTDOWN_GRACE`]. Dropping the future
-    /// closes all connections at once.
+    /// Serves until `stop`, then lets open calls finish for at most [`connection::SHUTDOWN_GRACE`].
+    /// Dropping the future closes all connections at once.
     pub async fn serve<S>(self, service: S, stop: CancellationToken)
     where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>

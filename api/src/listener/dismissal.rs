@@ -1,4 +1,5 @@
-//! Holds back the end of a worker's streams when it would make the worker connect again, until [`Admission`] has room.
+//! Holds back the end of a worker's streams when it would make the worker connect again, until
+//! [`Admission`] has room.
 
 use std::{
     pin::Pin,
@@ -16,7 +17,8 @@ use tonic::{Status, body::Body};
 use super::admission::Admission;
 use crate::gateway::is_leader_lost;
 
-/// The turn of one connection. Its streams share it, because a worker leaves when the first of them ends.
+/// The turn of one connection. Its streams share it, because a worker leaves when the first of them
+/// ends.
 pub(super) struct Dismissal {
     admission: Arc<Admission>,
     stop: CancellationToken,

@@ -1,7 +1,8 @@
 //! The listeners: TCP with TLS for other nodes, and the control socket for this machine.
 //!
-//! A listener accepts connections, identifies the caller, and serves HTTP/2 with the given service. Each request has a
-//! [`Caller`](crate::Caller) in its extensions. The gateway does the authorization.
+//! A listener accepts connections, identifies the caller, and serves HTTP/2 with the given service.
+//! Each request has a [`Caller`](crate::Caller) in its extensions. The gateway does the
+//! authorization.
 
 mod admission;
 mod connection;

@@ -35,13 +35,16 @@ use crate::{
     subject,
 };
 
-/// Maximum connections: ten thousand workers with two each while they switch managers, and some reserve.
+/// Maximum connections: ten thousand workers with two each while they switch managers, and some
+/// reserve.
 pub const CONNECTIONS_MAX: usize = 32_768;
-/// Maximum connections without a certificate, for joining nodes. Limits what an attacker can occupy.
+/// Maximum connections without a certificate, for joining nodes. Limits what an attacker can
+/// occupy.
 pub const ANONYMOUS_CONNECTIONS_MAX: usize = 2_048;
 /// Timeout of the peer's first message, and of the rest of the handshake.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Connections that wait to be accepted. The system lowers it to its own limit; one more is delayed for a second.
+/// Connections that wait to be accepted. The system lowers it to its own limit; one more is delayed
+/// for a second.
 const BACKLOG: i32 = CONNECTIONS_MAX as i32;
 
 /// Delay after a failed accept, to avoid a busy loop when descriptors run out.
@@ -66,7 +69,8 @@ impl RemoteListener {
         Ok(Self { listener, tls, stats: Arc::default(), raft_runtime: None, users: None })
     }
 
-    /// Serves the connections that managers open with [`RaftDial`](crate::RaftDial) on this runtime.
+    /// Serves the connections that managers open with [`RaftDial`](crate::RaftDial) on this
+    /// runtime.
     #[must_use]
     pub fn with_raft_runtime(self, runtime: Handle) -> Self {
         Self { raft_runtime: Some(runtime), ..self }
@@ -88,8 +92,8 @@ impl RemoteListener {
         self.stats.clone()
     }
 
-    /// Serves until `stop`, then lets open calls finish for at most [`connection::SHUTDOWN_GRACE`]. Dropping the future
-    /// closes all connections at once.
+    /// Serves until `stop`, then lets open calls finish for at most [`connection::SHUTDOWN_GRACE`].
+    /// Dropping the future closes all connections at once.
     pub async fn serve<S>(self, service: S, stop: CancellationToken)
     where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>

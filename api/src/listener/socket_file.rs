@@ -50,14 +50,16 @@ pub struct SocketFile {
 }
 
 impl SocketFile {
-    /// Creates a socket that its owner may open, and the members of `group` if there is one. Replaces a stale socket or an
-    /// empty directory.
+    /// Creates a socket that its owner may open, and the members of `group` if there is one.
+    /// Replaces a stale socket or an empty directory.
     pub fn bind(path: &Path, group: Option<u32>) -> Result<(UnixListener, SocketFile), BindError> {
         let io = |source| BindError::Io { path: path.to_owned(), source };
-        // Docker creates a directory when the source of a bind mount is missing. The call fails for anything else.
+        // Docker creates a directory when the source of a bind mount is missing. The call fails for
+        // anything else.
         let _ = fs::remove_dir(path);
         refuse_living(path)?;
-        // Bind to a temporary name and rename, so that the final path never refers to a socket with wider permissions.
+        // Bind to a temporary name and rename, so that the final path never refers to a socket with
+        // wider permissions.
         let aside = aside(path);
         match fs::remove_file(&aside) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io(error)),

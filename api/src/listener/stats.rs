@@ -26,7 +26,8 @@ pub struct ListenerCounts {
     pub handshakes_failed: u64,
     /// Handshakes that timed out.
     pub handshakes_timed_out: u64,
-    /// Connections closed because a limit was reached: connections without a certificate, or file descriptors.
+    /// Connections closed because a limit was reached: connections without a certificate, or file
+    /// descriptors.
     pub turned_away: u64,
 }
 

@@ -1,4 +1,5 @@
-//! Users share the port of nodes. They get another certificate, from another CA, and never reach the gateway of nodes.
+//! Users share the port of nodes. They get another certificate, from another CA, and never reach
+//! the gateway of nodes.
 
 use std::{net::IpAddr, sync::Arc};
 

@@ -1,4 +1,5 @@
-//! Serves the connection of a worker. There are thousands, so they get the small server of `skep_http2`.
+//! Serves the connection of a worker. There are thousands, so they get the small server of
+//! `skep_http2`.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -21,8 +22,8 @@ use super::{
 };
 use crate::caller::Caller;
 
-/// Maximum concurrent calls on a worker's connection: a few long streams, heartbeats and reports, and a stream per log
-/// subscription.
+/// Maximum concurrent calls on a worker's connection: a few long streams, heartbeats and reports,
+/// and a stream per log subscription.
 pub const WORKER_STREAMS_MAX: u32 = 1_024;
 
 /// A worker without an answer gives its place up after this time: it may never call.
@@ -35,8 +36,8 @@ const LIMITS: Limits = Limits {
     keepalive_timeout: KEEPALIVE_TIMEOUT,
 };
 
-/// Serves a connection until its first call is answered, and frees its place. Returns the future that serves it from then
-/// on, unless it has ended. Dropping either closes the connection at once.
+/// Serves a connection until its first call is answered, and frees its place. Returns the future
+/// that serves it from then on, unless it has ended. Dropping either closes the connection at once.
 pub(super) async fn admit<IO, S>(
     io: IO,
     caller: Caller,

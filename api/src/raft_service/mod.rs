@@ -1,7 +1,9 @@
-//! The services for other managers: raft messages, in SwarmKit's protocol and in ours, and group membership.
+//! The services for other managers: raft messages, in SwarmKit's protocol and in ours, and group
+//! membership.
 //!
-//! They are registered before this manager is a member, because a joiner must answer health checks on the same
-//! listener. Until [`RaftServices::serve_with`] is called, they report that this manager is not a member.
+//! They are registered before this manager is a member, because a joiner must answer health checks
+//! on the same listener. Until [`RaftServices::serve_with`] is called, they report that this
+//! manager is not a member.
 
 mod dial_back;
 mod membership;
@@ -27,7 +29,8 @@ pub use receiver::VOTES_MAX;
 use self::receiver::Receiver;
 use crate::GrpcTransport;
 
-/// Maximum message size of the raft services. Our frames have at most a quarter of it, proposals less.
+/// Maximum message size of the raft services. Our frames have at most a quarter of it, proposals
+/// less.
 pub const MAX_RAFT_MESSAGE_BYTES: usize = 16 * 1024 * 1024;
 
 /// SwarmKit's error before this manager is a member.
@@ -46,8 +49,8 @@ impl RaftServices {
         Self::default()
     }
 
-    /// Passes messages to this raft node from now on. The transport checks candidates, and is told which peers are
-    /// alive. Only the first call has an effect.
+    /// Passes messages to this raft node from now on. The transport checks candidates, and is told
+    /// which peers are alive. Only the first call has an effect.
     pub fn serve_with(&self, port: Arc<dyn RaftPort>, transport: GrpcTransport) {
         let _ = self.receiver.set(Arc::new(Receiver::new(port, transport)));
     }

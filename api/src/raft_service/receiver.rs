@@ -1,11 +1,13 @@
-//! Decides whether a raft message from another manager is processed, dropped or rejected. The rules are SwarmKit's:
+//! Decides whether a raft message from another manager is processed, dropped or rejected. The rules
+//! are SwarmKit's:
 //!
-//! - A sender that was removed from the group is told so, which makes it stop and delete its state. No one else is ever
-//!   told that.
+//! - A sender that was removed from the group is told so, which makes it stop and delete its state.
+//!   No one else is ever told that.
 //! - Proposals are dropped, because only the leader proposes.
-//! - Vote requests are dropped if the sender is not a member, or is not reachable from this manager: it could win the
-//!   election and then reach no one.
-//! - A message for another member is dropped. Its sender gets no answer, and counts that member as unreachable.
+//! - Vote requests are dropped if the sender is not a member, or is not reachable from this
+//!   manager: it could win the election and then reach no one.
+//! - A message for another member is dropped. Its sender gets no answer, and counts that member as
+//!   unreachable.
 //!
 //! The sender of a dropped message gets `OK`.
 
@@ -82,7 +84,8 @@ impl Receiver {
         self.transport.mark_alive(RaftId(message.from()));
     }
 
-    /// Processes a message of a stream without waiting. A reachability check runs in the background.
+    /// Processes a message of a stream without waiting. A reachability check runs in the
+    /// background.
     pub fn receive_now(
         self: &Arc<Self>,
         group: &GroupView,

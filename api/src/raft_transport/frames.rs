@@ -1,5 +1,5 @@
-//! The frames of a stream to a Skep peer. They are taken from the outbox when the connection is ready, so that messages
-//! that accumulate meanwhile are sent together.
+//! The frames of a stream to a Skep peer. They are taken from the outbox when the connection is
+//! ready, so that messages that accumulate meanwhile are sent together.
 
 use std::{
     pin::Pin,

@@ -1,8 +1,9 @@
 //! The raft transport between managers.
 //!
-//! Each peer has its own bounded outbox and task, so that a slow peer does not delay others. Skep peers get one long
-//! stream of frames. SwarmKit managers answer `UNIMPLEMENTED` to it and get one call per message. In both cases,
-//! snapshots are sent in parts over a separate connection, so that they do not delay heartbeats.
+//! Each peer has its own bounded outbox and task, so that a slow peer does not delay others. Skep
+//! peers get one long stream of frames. SwarmKit managers answer `UNIMPLEMENTED` to it and get one
+//! call per message. In both cases, snapshots are sent in parts over a separate connection, so that
+//! they do not delay heartbeats.
 //!
 //! Messages are not retried or stored. Raft compensates for lost messages if it is told of them.
 
@@ -88,7 +89,8 @@ impl Drop for Inner {
 }
 
 impl Inner {
-    /// The address of a reachable member, to ask it for another's address. They take turns, because any of them may lag too.
+    /// The address of a reachable member, to ask it for another's address. They take turns, because
+    /// any of them may lag too.
     fn resolver(&self, about: Option<RaftId>) -> Option<String> {
         let others = self.peers.iter().filter(|entry| Some(*entry.key()) != about);
         let reachable = others
@@ -103,8 +105,8 @@ impl Inner {
 impl GrpcTransport {
     /// A transport without peers. Must be created within a tokio runtime, which runs its tasks.
     ///
-    /// Use a dedicated pool. On connections that also carry the forwarded calls of thousands of workers, heartbeats
-    /// would be delayed.
+    /// Use a dedicated pool. On connections that also carry the forwarded calls of thousands of
+    /// workers, heartbeats would be delayed.
     pub fn new(pool: ChannelPool) -> Self {
         Self::with_payloads(pool, Arc::new(Plain))
     }
@@ -126,8 +128,8 @@ impl GrpcTransport {
         }
     }
 
-    /// Sets the receiver of delivery reports: the raft node's handle, which is created after the transport. Messages
-    /// are dropped before that. Only the first call has an effect.
+    /// Sets the receiver of delivery reports: the raft node's handle, which is created after the
+    /// transport. Messages are dropped before that. Only the first call has an effect.
     pub fn report_to(&self, reports: Arc<dyn Reports>) {
         let _ = self.inner.reports.set(reports);
     }

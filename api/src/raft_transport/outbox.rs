@@ -1,7 +1,8 @@
-//! The bounded queue of messages to a peer, filled by the raft node and emptied by the current sender.
+//! The bounded queue of messages to a peer, filled by the raft node and emptied by the current
+//! sender.
 //!
-//! The sender takes all queued messages at once, so that messages that accumulate while the connection is busy are sent
-//! together. It never waits for a batch to fill.
+//! The sender takes all queued messages at once, so that messages that accumulate while the
+//! connection is busy are sent together. It never waits for a batch to fill.
 
 use std::{
     collections::VecDeque,
@@ -14,8 +15,8 @@ use skep_proto::raftpb;
 
 /// Maximum queued messages; the same as SwarmKit's.
 pub const OUTBOX_MESSAGES_MAX: usize = 4096;
-/// Maximum queued entry bytes: forty of the largest proposals. For a peer that lags further, raft's own flow control
-/// works better.
+/// Maximum queued entry bytes: forty of the largest proposals. For a peer that lags further, raft's
+/// own flow control works better.
 pub const OUTBOX_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The message was dropped.
@@ -63,8 +64,8 @@ impl Outbox {
         Ok(())
     }
 
-    /// All queued messages, in order, up to the limits and at least one. `None` if the outbox is closed and empty. One
-    /// consumer at a time.
+    /// All queued messages, in order, up to the limits and at least one. `None` if the outbox is
+    /// closed and empty. One consumer at a time.
     pub fn poll_batch(
         &self,
         cx: &mut Context<'_>,
@@ -96,8 +97,8 @@ impl Outbox {
         Poll::Ready(Some(batch))
     }
 
-    /// Resolves to true when there is a message, and to false when the outbox is closed and empty. Does not take
-    /// messages.
+    /// Resolves to true when there is a message, and to false when the outbox is closed and empty.
+    /// Does not take messages.
     pub fn poll_filled(&self, cx: &mut Context<'_>) -> Poll<bool> {
         self.filled.register(cx.waker());
         let queue = self.queue.lock();
@@ -108,8 +109,8 @@ impl Outbox {
         }
     }
 
-    /// Drops all queued messages, and further ones until [`resume`](Self::resume), because they would be outdated by
-    /// then.
+    /// Drops all queued messages, and further ones until [`resume`](Self::resume), because they
+    /// would be outdated by then.
     pub fn pause(&self) {
         let mut queue = self.queue.lock();
         queue.messages.clear();

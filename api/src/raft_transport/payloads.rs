@@ -1,9 +1,10 @@
 //! Converts messages for stock managers.
 //!
-//! Our managers may write log entries in their own format, and their snapshots contain the membership at the snapshot's
-//! index. A stock manager silently ignores such entries. And after such a snapshot it does not know members that were
-//! added later, possibly including its leader. So both are converted when they are sent to a stock manager. The log
-//! keeps the original, since raft compares entries only by index and term.
+//! Our managers may write log entries in their own format, and their snapshots contain the
+//! membership at the snapshot's index. A stock manager silently ignores such entries. And after
+//! such a snapshot it does not know members that were added later, possibly including its leader.
+//! So both are converted when they are sent to a stock manager. The log keeps the original, since
+//! raft compares entries only by index and term.
 
 use std::{error::Error, sync::Arc};
 
@@ -12,11 +13,12 @@ use skep_proto::raftpb::{self, EntryType, MessageType};
 use skep_raft::Membership;
 use tonic::Status;
 
-/// Maximum entry bytes per message to a stock manager, unless a single entry has more. It accepts 4 MiB, and entries
-/// grow when they are unpacked.
+/// Maximum entry bytes per message to a stock manager, unless a single entry has more. It accepts 4
+/// MiB, and entries grow when they are unpacked.
 const APPEND_BYTES_MAX: usize = 1024 * 1024;
 
-/// Converts payloads for stock managers. Implemented by the owner of the raft node, who knows the payloads' format.
+/// Converts payloads for stock managers. Implemented by the owner of the raft node, who knows the
+/// payloads' format.
 pub trait StockPayloads: Send + Sync + 'static {
     /// The data of a log entry in SwarmKit's format.
     ///
@@ -83,7 +85,8 @@ pub(super) fn rewrite(
     Ok(messages)
 }
 
-/// Converts a `MsgSnap` so that its payload has the current members. Copies the payload on a blocking thread.
+/// Converts a `MsgSnap` so that its payload has the current members. Copies the payload on a
+/// blocking thread.
 pub(super) async fn rewrite_snapshot(
     mut message: raftpb::Message,
     payloads: Arc<dyn StockPayloads>,

@@ -31,10 +31,11 @@ use super::{
 };
 use crate::{pool::ChannelPool, removed};
 
-/// Timeout of a message or its acknowledgement. SwarmKit uses two seconds; slightly more avoids needless reconnects on
-/// busy machines.
+/// Timeout of a message or its acknowledgement. SwarmKit uses two seconds; slightly more avoids
+/// needless reconnects on busy machines.
 pub const SEND_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for asking another member for the peer's address. The wait ends early if the peer is heard from.
+/// Timeout for asking another member for the peer's address. The wait ends early if the peer is
+/// heard from.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval of checks for a stalled stream. They do not delay messages.
 const STALL_CHECK: Duration = Duration::from_secs(1);
@@ -76,9 +77,10 @@ enum SendEnd {
 struct PeerAddr {
     /// The address in this manager's membership.
     known: String,
-    /// The address reported by the peer itself or by another member, if the known one does not work. A lagging manager
-    /// does not know that a peer has moved, and would never learn it, because the peer's answers are lost. Used for one
-    /// attempt only, since the reporting member may lag even more.
+    /// The address reported by the peer itself or by another member, if the known one does not
+    /// work. A lagging manager does not know that a peer has moved, and would never learn it,
+    /// because the peer's answers are lost. Used for one attempt only, since the reporting member
+    /// may lag even more.
     reported: Option<String>,
 }
 
@@ -131,8 +133,8 @@ impl Peer {
         }
     }
 
-    /// Sets the address from the raft node. If it differs from the membership's it is newer, because the peer itself
-    /// has reported it.
+    /// Sets the address from the raft node. If it differs from the membership's it is newer,
+    /// because the peer itself has reported it.
     pub fn set_reported_addr(&self, addr: &str) {
         let mut current = self.addr.lock();
         let news = !addr.is_empty() && current.known != addr;
@@ -246,7 +248,8 @@ impl Peer {
                 reports.removed();
             }
             self.refusals.note(self.id, &addr, &status);
-            // The manager may come back as the other kind. And the shared connection may have stalled too.
+            // The manager may come back as the other kind. And the shared connection may have
+            // stalled too.
             stock = false;
             pool.forget(&addr);
             let was_reachable = self.reachable_since().is_some();
@@ -262,7 +265,8 @@ impl Peer {
         }
     }
 
-    /// Asks another member for this peer's address. If the last answer did not help, discards it instead.
+    /// Asks another member for this peer's address. If the last answer did not help, discards it
+    /// instead.
     async fn resolve_addr(&self, pool: &ChannelPool, resolvers: &Resolvers) {
         if self.addr.lock().reported.take().is_some() {
             return;

@@ -1,5 +1,6 @@
-//! Finds out whether the process at a peer's address is gone. The system there answers for it, however busy it is: it
-//! accepts connections for a process that listens, and refuses them if nobody does.
+//! Finds out whether the process at a peer's address is gone. The system there answers for it,
+//! however busy it is: it accepts connections for a process that listens, and refuses them if
+//! nobody does.
 
 use std::{
     io::{self, ErrorKind},
@@ -16,15 +17,17 @@ use tokio::{
 const ATTEMPTS: usize = 2;
 /// Timeout of an attempt: far above the round trip of a data centre, and enough for most others.
 const ANSWER_MAX: Duration = Duration::from_millis(150);
-/// How long a connection must stay open to count. A killed process closes its connections before its listener, which
-/// then resets those that it has not accepted: thousands of connections take a while.
+/// How long a connection must stay open to count. A killed process closes its connections before
+/// its listener, which then resets those that it has not accepted: thousands of connections take a
+/// while.
 const OPEN_MIN: Duration = Duration::from_millis(200);
 /// Delay after a connection that was closed at once …
 const RETRY_DELAY: Duration = Duration::from_millis(5);
 /// … and how many of them prove that the process goes on, for about a second.
 const CLOSED_MAX: usize = 200;
 
-/// Whether the process at `addr` is gone: connections are refused, or nothing answers. Safe to drop.
+/// Whether the process at `addr` is gone: connections are refused, or nothing answers. Safe to
+/// drop.
 pub(super) async fn is_gone(addr: String) -> bool {
     is_gone_by(|| Stream::connect(&addr)).await
 }
@@ -35,7 +38,8 @@ async fn is_gone_by<F: Future<Output = io::Result<Stream>>>(
     let (mut unanswered, mut closed) = (0, 0);
     while unanswered < ATTEMPTS {
         let was_closed = match timeout(ANSWER_MAX, connect()).await {
-            // Servers say nothing before their client does, so only the end of the connection is readable.
+            // Servers say nothing before their client does, so only the end of the connection is
+            // readable.
             Ok(Ok(mut stream)) => timeout(OPEN_MIN, stream.read_u8()).await.is_ok(),
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => return true,
             // The connection was made, and closed before this task looked at it.
@@ -60,7 +64,8 @@ async fn is_gone_by<F: Future<Output = io::Result<Stream>>>(
     true
 }
 
-/// Whether the machine at `addr` can be reached: it accepts, refuses or resets a connection. Safe to drop.
+/// Whether the machine at `addr` can be reached: it accepts, refuses or resets a connection. Safe
+/// to drop.
 pub(crate) async fn is_reachable(addr: &str) -> bool {
     for _ in 0..ATTEMPTS {
         match timeout(ANSWER_MAX, Stream::connect(addr)).await {

@@ -1,5 +1,6 @@
-//! Checks whether a healthy manager of this cluster answers at an address, and which kind it is. TLS proves the
-//! cluster, the health service the rest. A stock manager is recognized by the service that it lacks.
+//! Checks whether a healthy manager of this cluster answers at an address, and which kind it is.
+//! TLS proves the cluster, the health service the rest. A stock manager is recognized by the
+//! service that it lacks.
 
 use std::{error::Error as _, time::Duration};
 
@@ -81,8 +82,8 @@ pub(super) async fn kind_behind(channel: Channel) -> Result<ManagerKind, Status>
     match tokio::time::timeout(PROBE_TIMEOUT, asking).await {
         Ok(Ok(())) => Ok(ManagerKind::Skep),
         Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(ManagerKind::Stock),
-        // A status without a source is a Skep manager's own answer that it is not a member yet. A status of the
-        // connection has a source.
+        // A status without a source is a Skep manager's own answer that it is not a member yet. A
+        // status of the connection has a source.
         Ok(Err(status)) if status.source().is_none() => Ok(ManagerKind::Skep),
         Ok(Err(status)) => Err(status),
         Err(_) => Err(Status::unavailable(format!("no answer within {PROBE_TIMEOUT:?}"))),

@@ -1,4 +1,5 @@
-//! Peers that refuse this member whatever is tried again. Other failures pass, and look the same to raft.
+//! Peers that refuse this member whatever is tried again. Other failures pass, and look the same to
+//! raft.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -12,8 +13,8 @@ use crate::removed::{self, NODE_REMOVED};
 /// Why a peer refuses this member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RefusalReason {
-    /// The peer says that this member's node was removed from the cluster. That is one manager's word: ask the leader
-    /// before anything is deleted.
+    /// The peer says that this member's node was removed from the cluster. That is one manager's
+    /// word: ask the leader before anything is deleted.
     #[error("it says that this node {NODE_REMOVED}")]
     NodeRemoved,
     /// One of the two does not trust the other's certificate.

@@ -1,4 +1,5 @@
-//! Sends raft messages to SwarmKit managers: one call per message, snapshots in parts, entries in SwarmKit's format.
+//! Sends raft messages to SwarmKit managers: one call per message, snapshots in parts, entries in
+//! SwarmKit's format.
 
 use std::{
     pin::Pin,

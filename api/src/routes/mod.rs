@@ -70,7 +70,8 @@ impl Route {
         services.iter().any(|service| self.method.path.starts_with(service))
     }
 
-    /// Whether the method only reads. A new method counts as a write unless its name says otherwise.
+    /// Whether the method only reads. A new method counts as a write unless its name says
+    /// otherwise.
     pub fn is_read(&self) -> bool {
         let name = self.method.path.rsplit('/').next().unwrap_or_default();
         READ_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
@@ -81,7 +82,8 @@ impl Route {
         self.method.path.starts_with("/skep.v1.")
     }
 
-    /// Whether the service itself limits the request size: streams, and raft messages between managers.
+    /// Whether the service itself limits the request size: streams, and raft messages between
+    /// managers.
     pub fn takes_large_messages(&self) -> bool {
         self.method.client_streaming || self.method.path.starts_with("/docker.swarmkit.v1.Raft/")
     }

@@ -1,5 +1,5 @@
-//! Every method of the wire against every kind of caller. The service behind the gateway answers `OK` to anything, so what
-//! is tested is the gateway.
+//! Every method of the wire against every kind of caller. The service behind the gateway answers
+//! `OK` to anything, so what is tested is the gateway.
 
 use skep_api::routes::{Exposure, Listener, route};
 use skep_ca::Role;
@@ -233,7 +233,8 @@ fn cases(home: &Cluster, manager: &Manager) -> Vec<Case> {
                 }
             },
         ),
-        // SwarmKit believes one value, and only `true`; otherwise the caller's own certificate counts.
+        // SwarmKit believes one value, and only `true`; otherwise the caller's own certificate
+        // counts.
         case(
             "half a forgery by a worker",
             worker(),

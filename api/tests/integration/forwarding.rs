@@ -1,4 +1,5 @@
-//! A follower passes calls on to the leader: two managers on loopback, with TLS between them and a caller before them.
+//! A follower passes calls on to the leader: two managers on loopback, with TLS between them and a
+//! caller before them.
 
 use std::time::{Duration, Instant};
 
@@ -123,7 +124,8 @@ async fn an_error_comes_back_with_its_code_text_and_metadata() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn frames_pass_in_both_directions_one_by_one_and_trailers_after_them() {
     let pair = Pair::start().await;
-    // The wire has no method that streams both ways and belongs to the leader; to the gateway it makes no difference.
+    // The wire has no method that streams both ways and belongs to the leader; to the gateway it
+    // makes no difference.
     let (sender, request) = streaming(PUBLISH_LOGS, &[("x-script", "echo")]);
     let response = within("headers", pair.worker().oneshot(request)).await.expect("an answer");
     let mut body = response.into_body();
@@ -218,7 +220,8 @@ async fn the_callers_deadline_holds_at_the_follower_and_is_passed_on() {
     assert!(passed.starts_with("19") && passed.ends_with('u'), "{passed}");
     assert!(begun.elapsed() < LIMIT);
 
-    // The channel gives up at the deadline as well, with a code of its own; the socket shows what we answer.
+    // The channel gives up at the deadline as well, with a code of its own; the socket shows what
+    // we answer.
     let headers = [("x-script", "silent"), ("grpc-timeout", "200m")];
     let answer = within("an answer", call(&pair.worker(), HEARTBEAT, &headers)).await;
     assert!(matches!(answer.code(), Code::DeadlineExceeded | Code::Cancelled), "{}", answer.status);
@@ -453,7 +456,8 @@ async fn ten_calls_wait_for_a_slow_leader_without_waiting_for_each_other() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_manager_is_called_by_its_name_and_by_nothing_else() {
-    // A worker's certificate does not carry the name: a follower must not take a worker for the leader.
+    // A worker's certificate does not carry the name: a follower must not take a worker for the
+    // leader.
     let pair = Pair::start().await;
     let worker = Manager::start(pair.home.node("worker-2", Role::Worker), Script::default()).await;
     pair.follower.leader.set_remote(&worker.addr);

@@ -1,5 +1,5 @@
-//! Three raft nodes with their logs on disk, and between them nothing but what this crate makes: listeners, doors,
-//! services and transports on loopback.
+//! Three raft nodes with their logs on disk, and between them nothing but what this crate makes:
+//! listeners, doors, services and transports on loopback.
 
 use std::{
     sync::{
@@ -208,7 +208,8 @@ async fn three_managers_found_join_replicate_and_outlive_their_leader() {
     let home = Cluster::new("cluster-1");
     let one = found(&home).await;
     write(&[&one], 1000, 100).await;
-    // Behind what the log keeps: it begins with a snapshot, of which it takes several parts to send.
+    // Behind what the log keeps: it begins with a snapshot, of which it takes several parts to
+    // send.
     write(&[&one], 600, 16 * 1024).await;
     let two = join(&home, "node-2", &one).await;
     let three = join(&home, "node-3", &one).await;

@@ -1,5 +1,5 @@
-//! Raft messages between managers, over real TLS: our stream, SwarmKit's calls, snapshots in parts, votes, and the
-//! signal to a member that was removed.
+//! Raft messages between managers, over real TLS: our stream, SwarmKit's calls, snapshots in parts,
+//! votes, and the signal to a member that was removed.
 
 use std::{
     error::Error,
@@ -279,7 +279,8 @@ async fn a_vote_is_for_members_who_can_be_called_back() {
     assert!(!two.node.indexes().contains(&7));
 }
 
-/// The others know it by its old address until there is a leader again, and there may be none without its vote.
+/// The others know it by its old address until there is a leader again, and there may be none
+/// without its vote.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_candidate_that_has_moved_is_called_back_and_answered_where_it_is() {
     let home = Cluster::new("cluster-1");
@@ -548,8 +549,8 @@ async fn the_address_of_an_unknown_member_is_asked_of_a_peer() {
     assert_eq!(unknown.expect_err("unknown").code(), Code::NotFound);
 }
 
-/// A manager that was away does not know that a peer has moved. Were its answers to go to the old address for ever, a leader that moved
-/// could never tell it.
+/// A manager that was away does not know that a peer has moved. Were its answers to go to the old
+/// address for ever, a leader that moved could never tell it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_new_address_of_a_member_that_moved_is_asked_of_another() {
     let home = Cluster::new("cluster-1");

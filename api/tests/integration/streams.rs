@@ -1,4 +1,5 @@
-//! One worker's connection with more on it than there may be: the others' calls are answered all the same.
+//! One worker's connection with more on it than there may be: the others' calls are answered all
+//! the same.
 
 use h2::{Reason, client::SendRequest};
 use http::Request;

@@ -1,7 +1,7 @@
 //! Creates certificates: node certificates, new roots, and cross-signed roots.
 //!
-//! Names and public keys are copied as raw DER, because a chain is valid only if the issuer's name is identical byte
-//! for byte.
+//! Names and public keys are copied as raw DER, because a chain is valid only if the issuer's name
+//! is identical byte for byte.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -99,8 +99,8 @@ pub(crate) fn leaf(
     body.sign(key)
 }
 
-/// Creates a self-signed root like SwarmKit's: CN `swarm-ca`, for signing certificates and CRLs, without a path length
-/// limit.
+/// Creates a self-signed root like SwarmKit's: CN `swarm-ca`, for signing certificates and CRLs,
+/// without a path length limit.
 pub(crate) fn self_signed_root(
     key: &NodeKey,
     serial: &[u8],
@@ -125,8 +125,8 @@ pub(crate) fn self_signed_root(
     body.sign(key)
 }
 
-/// Creates an intermediate from `root` under `issuer`, with the same subject, key, serial, validity and extensions.
-/// `key` signs it.
+/// Creates an intermediate from `root` under `issuer`, with the same subject, key, serial, validity
+/// and extensions. `key` signs it.
 pub(crate) fn cross_signed(
     root: &Certificate,
     issuer: &Certificate,
@@ -255,7 +255,8 @@ fn subject_key_id(list: &mut DERWriterSeq<'_>, public_key: &[u8]) {
     extension(list, SUBJECT_KEY_ID, false, |writer| writer.write_bytes(&id));
 }
 
-/// The issuer's key identifier. An issuer without one (version 1, or unusual) is identified by its subject only.
+/// The issuer's key identifier. An issuer without one (version 1, or unusual) is identified by its
+/// subject only.
 fn authority_key_id(list: &mut DERWriterSeq<'_>, issuer: &Certificate) {
     let Some(id) = &issuer.subject_key_id else { return };
     extension(list, AUTHORITY_KEY_ID, false, |writer| {

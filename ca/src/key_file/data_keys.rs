@@ -1,7 +1,8 @@
 //! The keys that encrypt the raft log and its snapshots, stored in a header of the node's key file.
 //!
-//! The file is local to the node, so the format need not be SwarmKit's NaCl secretbox. It is AES-256-GCM with a key
-//! derived from the unlock key. SwarmKit's own headers (`raft-dek` and others) are left unchanged.
+//! The file is local to the node, so the format need not be SwarmKit's NaCl secretbox. It is
+//! AES-256-GCM with a key derived from the unlock key. SwarmKit's own headers (`raft-dek` and
+//! others) are left unchanged.
 
 use aws_lc_rs::{
     aead::{AES_256_GCM, Aad, Nonce, RandomizedNonceKey},
@@ -14,7 +15,8 @@ use crate::{Secret, UnlockKey};
 
 /// Length of a data key.
 pub const DATA_KEY_LEN: usize = 32;
-/// Maximum number of stored keys. Each rotation adds one, and one is removed when the log no longer needs it.
+/// Maximum number of stored keys. Each rotation adds one, and one is removed when the log no longer
+/// needs it.
 pub const DATA_KEYS_MAX: usize = 16;
 
 const NONCE_LEN: usize = 12;
@@ -30,7 +32,8 @@ pub struct DataKeys {
     pub current: Secret,
     /// Only decrypt.
     pub older: Vec<Secret>,
-    /// The current key was stored in plain text while the cluster was not locked, and must be replaced.
+    /// The current key was stored in plain text while the cluster was not locked, and must be
+    /// replaced.
     pub needs_rotation: bool,
 }
 
@@ -41,7 +44,8 @@ impl DataKeys {
         DataKeys { current, older: Vec::new(), needs_rotation: false }
     }
 
-    /// Adds a new current key, and keeps the previous ones. `None` if there are [`DATA_KEYS_MAX`] already.
+    /// Adds a new current key, and keeps the previous ones. `None` if there are [`DATA_KEYS_MAX`]
+    /// already.
     pub fn rotated(&self) -> Option<DataKeys> {
         if self.older.len() + 1 >= DATA_KEYS_MAX {
             return None;

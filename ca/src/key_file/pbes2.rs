@@ -1,5 +1,6 @@
-//! `ENCRYPTED PRIVATE KEY` (RFC 5958) with PBES2 (RFC 8018), like SwarmKit: PBKDF2-HMAC-SHA1 with 2048 rounds and
-//! AES-256-CBC. The few rounds are sufficient, because the passphrase is the unlock key's 32 random bytes.
+//! `ENCRYPTED PRIVATE KEY` (RFC 5958) with PBES2 (RFC 8018), like SwarmKit: PBKDF2-HMAC-SHA1 with
+//! 2048 rounds and AES-256-CBC. The few rounds are sufficient, because the passphrase is the unlock
+//! key's 32 random bytes.
 
 use std::num::NonZeroU32;
 
@@ -83,8 +84,8 @@ pub(crate) fn seal(pkcs8: &Secret, passphrase: &Secret) -> Vec<u8> {
     })
 }
 
-/// Decrypts the output of [`seal`] or an equivalent tool. CBC is not authenticated, so the caller must check that the
-/// result is the certificate's key.
+/// Decrypts the output of [`seal`] or an equivalent tool. CBC is not authenticated, so the caller
+/// must check that the result is the certificate's key.
 pub(crate) fn open(sealed: &[u8], passphrase: &Secret) -> Result<Secret, OpenError> {
     let (parameters, bytes) = yasna::parse_der(sealed, |reader| {
         reader.read_sequence(|file| {

@@ -6,8 +6,8 @@ use crate::backoff::Policy;
 #[allow(deprecated, reason = "its former path")]
 pub use crate::deprecated::schedule::Backoff;
 
-/// Renewals happen at a random point between these fractions of a certificate's lifetime. So the nodes of a cluster do
-/// not renew at the same time, and a failed renewal can be retried.
+/// Renewals happen at a random point between these fractions of a certificate's lifetime. So the
+/// nodes of a cluster do not renew at the same time, and a failed renewal can be retried.
 const EARLIEST: f64 = 0.5;
 const LATEST: f64 = 0.8;
 

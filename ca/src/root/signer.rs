@@ -61,8 +61,8 @@ impl Signer {
         &self.key
     }
 
-    /// Signs `root` as an intermediate, so that nodes that trust this signer's root also trust what `root`'s key signs.
-    /// Returns PEM.
+    /// Signs `root` as an intermediate, so that nodes that trust this signer's root also trust what
+    /// `root`'s key signs. Returns PEM.
     pub fn cross_sign(&self, root: &Certificate) -> Result<Bytes, RootError> {
         let der = certificate::cross_signed(root, &self.certificate, &self.key)?;
         Ok(Certificate::from_der(der)?.to_pem().into())

@@ -82,8 +82,8 @@ impl std::fmt::Display for WhichRoot {
     }
 }
 
-/// An external CA that must be reachable, with a certificate signed by `root`. One of the candidates is enough; without
-/// one, the change is rejected.
+/// An external CA that must be reachable, with a certificate signed by `root`. One of the
+/// candidates is enough; without one, the change is rejected.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RequiredExternalCa {
     /// For the error message.
@@ -112,8 +112,8 @@ pub enum RotationStep {
     Install(StoredRoot),
     /// Generate a root, then continue as for [`RotationStep::Rotate`].
     Generate,
-    /// Start a rotation to this root: have it cross-signed by the current signer ([`signs_locally`]) or by the current
-    /// root's external CA, then call [`begin`].
+    /// Start a rotation to this root: have it cross-signed by the current signer
+    /// ([`signs_locally`]) or by the current root's external CA, then call [`begin`].
     Rotate {
         /// The new root as PEM.
         certificate: Bytes,
@@ -143,7 +143,8 @@ pub fn decide(
         && is_current(desired)
         && has_key(&config.signing_ca_key)
     {
-        // The current root's key was provided, possibly in another format. It signs from now on, whoever did before.
+        // The current root's key was provided, possibly in another format. It signs from now on,
+        // whoever did before.
         return Ok(RotationPlan {
             must_reach,
             step: RotationStep::Install(with_current_key(current, config)),
@@ -197,8 +198,8 @@ pub fn decide(
     Ok(RotationPlan { must_reach, step })
 }
 
-/// The signer of the current root, if its key is in the cluster. Never the signer of a rotation in progress, which
-/// nodes would not trust on its own.
+/// The signer of the current root, if its key is in the cluster. Never the signer of a rotation in
+/// progress, which nodes would not trust on its own.
 pub fn signs_locally(current: &StoredRoot) -> Result<Option<Signer>, RootError> {
     if current.ca_key.is_empty() {
         return Ok(None);
@@ -206,8 +207,9 @@ pub fn signs_locally(current: &StoredRoot) -> Result<Option<Signer>, RootError> 
     Signer::from_pem(&current.ca_cert, &current.ca_key, Bytes::new()).map(Some)
 }
 
-/// The cluster's `RootCA` with a new rotation to `certificate`, which replaces one in progress. `cross_signed` is the
-/// new root signed by the current one. Join tokens and trust do not change until the rotation is complete.
+/// The cluster's `RootCA` with a new rotation to `certificate`, which replaces one in progress.
+/// `cross_signed` is the new root signed by the current one. Join tokens and trust do not change
+/// until the rotation is complete.
 pub fn begin(
     current: &StoredRoot,
     certificate: Bytes,
@@ -237,8 +239,8 @@ fn certificates(pem: &[u8]) -> Result<Vec<Certificate>, RotationRefusal> {
     Certificate::from_pem(pem).map_err(|error| RotationRefusal::Current(error.to_string()))
 }
 
-/// Validates the requested root: a single root certificate with a year of validity left, and a matching key if there is
-/// one.
+/// Validates the requested root: a single root certificate with a year of validity left, and a
+/// matching key if there is one.
 fn desired(config: &CaConfig, now: SystemTime) -> Result<Certificate, RotationRefusal> {
     let invalid = |error: RootError| RotationRefusal::Certificate(describe(&error));
     let root = RootCa::from_pem(config.signing_ca_cert.clone(), now).map_err(invalid)?;
@@ -265,7 +267,8 @@ fn describe(error: &dyn std::error::Error) -> String {
     }
 }
 
-/// The external CAs with the certificates that they sign for; by default, those of the current root.
+/// The external CAs with the certificates that they sign for; by default, those of the current
+/// root.
 struct ExternalSigners<'a>(Vec<(Vec<Certificate>, &'a ExternalCa)>);
 
 impl<'a> ExternalSigners<'a> {

@@ -1,14 +1,17 @@
-//! Tracks a rotation: which nodes still need a certificate from the new root, and when it is complete.
+//! Tracks a rotation: which nodes still need a certificate from the new root, and when it is
+//! complete.
 
 use bytes::Bytes;
 use skep_proto::swarmkit::{JoinTokens, Node, RootCa as StoredRoot, issuance_status::State};
 
 use crate::{JoinToken, RootDigest, certificate::Certificate, root::RootError};
 
-/// Nodes that are asked to renew per round: as many certificates as can be signed within a second or two.
+/// Nodes that are asked to renew per round: as many certificates as can be signed within a second
+/// or two.
 pub const ROTATE_BATCH: usize = 30;
 
-/// A certificate issuer: subject and public key (SubjectPublicKeyInfo) as raw DER, as nodes report them.
+/// A certificate issuer: subject and public key (SubjectPublicKeyInfo) as raw DER, as nodes report
+/// them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Issuer {
     /// The issuer's name.
@@ -17,7 +20,8 @@ pub struct Issuer {
     pub public_key: Bytes,
 }
 
-/// The issuer that all certificates should have: the new root during a rotation, otherwise the current one.
+/// The issuer that all certificates should have: the new root during a rotation, otherwise the
+/// current one.
 pub fn target_issuer(root: &StoredRoot) -> Result<Issuer, RootError> {
     let pem = root.root_rotation.as_ref().map_or(&root.ca_cert, |rotation| &rotation.ca_cert);
     let mut certificates = Certificate::from_pem(pem)?;
@@ -25,8 +29,8 @@ pub fn target_issuer(root: &StoredRoot) -> Result<Issuer, RootError> {
     Ok(Issuer { subject, public_key })
 }
 
-/// Whether a node's certificate is from another issuer than `target`. Also true for a node that reports none. Such a
-/// node delays the rotation until it comes back or is removed.
+/// Whether a node's certificate is from another issuer than `target`. Also true for a node that
+/// reports none. Such a node delays the rotation until it comes back or is removed.
 pub fn needs_renewal(node: &Node, target: &Issuer) -> bool {
     let reported = node.description.as_ref().and_then(|description| description.tls_info.as_ref());
     reported.is_none_or(|info| {
@@ -35,8 +39,8 @@ pub fn needs_renewal(node: &Node, target: &Issuer) -> bool {
     })
 }
 
-/// The nodes to ask for a renewal in this round, at most [`ROTATE_BATCH`]. Nodes that are already renewing, or have
-/// been asked, are skipped.
+/// The nodes to ask for a renewal in this round, at most [`ROTATE_BATCH`]. Nodes that are already
+/// renewing, or have been asked, are skipped.
 pub fn rotate_batch<'a>(
     nodes: impl IntoIterator<Item = &'a Node>,
     target: &Issuer,
@@ -54,8 +58,8 @@ pub fn rotate_batch<'a>(
         .collect()
 }
 
-/// The cluster's `RootCA` after its rotation, with the new root and key, and new join tokens. `None` if no rotation is
-/// in progress.
+/// The cluster's `RootCA` after its rotation, with the new root and key, and new join tokens.
+/// `None` if no rotation is in progress.
 pub fn finish(root: &StoredRoot, requires_fips: bool) -> Option<StoredRoot> {
     let rotation = root.root_rotation.as_ref()?;
     let digest = RootDigest::of(&rotation.ca_cert);

@@ -1,5 +1,5 @@
-//! TLS client configurations: with this node's certificate, without one, and without verification for the first
-//! contact.
+//! TLS client configurations: with this node's certificate, without one, and without verification
+//! for the first contact.
 
 use std::{fmt, sync::Arc};
 
@@ -33,7 +33,8 @@ pub(super) fn config(inner: &Arc<Inner>) -> Arc<ClientConfig> {
     finish(builder.with_client_cert_resolver(Arc::new(CurrentCertificate(Arc::clone(inner)))))
 }
 
-/// For a node that has the root but no certificate yet: verifies the server, presents no certificate.
+/// For a node that has the root but no certificate yet: verifies the server, presents no
+/// certificate.
 pub fn anonymous_client_config(root: &RootCa, clock: &Clock) -> Arc<ClientConfig> {
     let builder = ClientConfig::builder_with_details(provider(), Arc::new(clock.clone()))
         .with_safe_default_protocol_versions()
@@ -56,8 +57,8 @@ pub(crate) fn client_config_under(
     finish(builder.with_client_cert_resolver(Arc::new(own)))
 }
 
-/// Verifies nothing and presents no certificate. For downloading a root that a join token pins, and for the control
-/// socket, which is protected by its file mode.
+/// Verifies nothing and presents no certificate. For downloading a root that a join token pins, and
+/// for the control socket, which is protected by its file mode.
 pub fn unverified_client_config() -> Arc<ClientConfig> {
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()

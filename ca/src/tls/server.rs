@@ -28,7 +28,8 @@ pub(super) fn config(inner: &Arc<Inner>) -> Arc<ServerConfig> {
     Arc::new(config)
 }
 
-/// Presents the current certificate for any requested name: on first contact a node requests a host name, or none.
+/// Presents the current certificate for any requested name: on first contact a node requests a host
+/// name, or none.
 struct CurrentCertificate(Arc<Inner>);
 
 impl ResolvesServerCert for CurrentCertificate {
@@ -43,7 +44,8 @@ impl fmt::Debug for CurrentCertificate {
     }
 }
 
-/// Client certificates are optional and verified under the current root. An expired or foreign one fails the handshake.
+/// Client certificates are optional and verified under the current root. An expired or foreign one
+/// fails the handshake.
 struct CurrentRoots(Arc<Inner>);
 
 impl ClientCertVerifier for CurrentRoots {

@@ -103,7 +103,8 @@ impl UserCa {
         alternative_name(host).is_some()
     }
 
-    /// The TLS configuration of a manager that is reached by these names or addresses. Client certificates are optional.
+    /// The TLS configuration of a manager that is reached by these names or addresses. Client
+    /// certificates are optional.
     pub fn server_config(
         &self,
         hosts: &[String],

@@ -1,4 +1,5 @@
-//! The credentials of users. Their CA is not that of the nodes, so that no certificate of a user can pass as a node's.
+//! The credentials of users. Their CA is not that of the nodes, so that no certificate of a user
+//! can pass as a node's.
 
 mod authority;
 mod tls;

@@ -29,14 +29,15 @@ pub fn is_user_hello(hello: &ClientHello<'_>) -> bool {
     !offers(b"h2") || offers(b"http/1.1") || offers(USER_ALPN)
 }
 
-/// The configuration for gRPC calls to a manager whose CA has this digest. Without one it accepts every server, and must
-/// only be used to ask for the digest.
+/// The configuration for gRPC calls to a manager whose CA has this digest. Without one it accepts
+/// every server, and must only be used to ask for the digest.
 pub fn client_config(ca: Option<&CaDigest>) -> Arc<ClientConfig> {
     let mut config = Arc::unwrap_or_clone(unverified_client_config());
     if let Some(ca) = ca {
         config.dangerous().set_certificate_verifier(Arc::new(Pinned(ca.clone())));
     }
-    // With h2, a manager without users completes the handshake, and the client can say why it stops.
+    // With h2, a manager without users completes the handshake, and the client can say why it
+    // stops.
     config.alpn_protocols = vec![USER_ALPN.to_vec(), b"h2".to_vec()];
     Arc::new(config)
 }

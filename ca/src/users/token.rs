@@ -1,5 +1,5 @@
-//! Tokens of users: `SKEPTKN-1-<digest of the CA>-<secret>-<user>`. With the digest, a client needs nothing else to verify a
-//! manager.
+//! Tokens of users: `SKEPTKN-1-<digest of the CA>-<secret>-<user>`. With the digest, a client needs
+//! nothing else to verify a manager.
 
 use std::{fmt, str::FromStr};
 

@@ -67,7 +67,8 @@ impl Cfssl {
     }
 }
 
-/// HTTPS for `localhost` with a certificate under the cluster's root, and client certificates required.
+/// HTTPS for `localhost` with a certificate under the cluster's root, and client certificates
+/// required.
 fn server_config(cluster: &Cluster) -> Arc<rustls::ServerConfig> {
     let ca = &cluster.root.certificates()[0];
     let ca_key = cluster.root.signer().unwrap().key().to_pem();

@@ -75,7 +75,8 @@ fn a_flipped_bit_of_a_root_is_refused_or_changes_nothing_or_breaks_the_chain() {
         let Ok(root) = RootCa::from_pem(Bytes::from(certificate.to_pem()), then()) else {
             continue;
         };
-        // What a node trusts is subject and key. (A root with another issuer is signed by somebody we do not know.)
+        // What a node trusts is subject and key. (A root with another issuer is signed by somebody
+        // we do not know.)
         let same =
             certificate.subject == whole.subject && certificate.public_key == whole.public_key;
         assert!(same || root.verify_pem(NODE, then()).is_err(), "byte {at}");

@@ -1,4 +1,5 @@
-//! Certificate and key on disk: what is written reads back, whatever a crash leaves, and damage is named.
+//! Certificate and key on disk: what is written reads back, whatever a crash leaves, and damage is
+//! named.
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 

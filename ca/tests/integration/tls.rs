@@ -1,4 +1,5 @@
-//! Real handshakes on loopback: who is let in, as whom, and what changes when certificates and roots are swapped.
+//! Real handshakes on loopback: who is let in, as whom, and what changes when certificates and
+//! roots are swapped.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -13,7 +14,8 @@ use skep_proto::swarmkit::{GetRootCaCertificateRequest, ca_client::CaClient};
 
 use crate::support::*;
 
-/// The refusal comes after the client's part of the handshake: whatever happens first, the reason must not be lost.
+/// The refusal comes after the client's part of the handshake: whatever happens first, the reason
+/// must not be lost.
 const ATTEMPTS: usize = 50;
 
 #[tokio::test]
@@ -125,7 +127,8 @@ async fn a_running_listener_goes_through_a_whole_root_rotation() {
     assert!(call_manager(addr, &client).await.is_ok());
     let mut changes = manager.watch();
 
-    // New certificates come from the new key, with the cross-signed root; the trust is still the old.
+    // New certificates come from the new key, with the cross-signed root; the trust is still the
+    // old.
     let old = cluster.root.clone();
     let new = RootCa::generate(cluster.clock.now()).unwrap();
     cluster.root = rotating(&old, &new, &cluster.clock);
@@ -152,7 +155,8 @@ async fn a_running_listener_goes_through_a_whole_root_rotation() {
     assert!(call_manager(addr, &late).await.is_err());
 }
 
-/// Why a call of this node fails, as far as it is a matter of trust, and the text that its operator sees.
+/// Why a call of this node fails, as far as it is a matter of trust, and the text that its operator
+/// sees.
 async fn distrust(node: &SecurityConfig, addr: SocketAddr) -> (Option<Distrust>, String) {
     let dial = Dial::new(node.client_config(), PeerName::Manager);
     match dial.connect(&addr.to_string()).await {
@@ -174,7 +178,8 @@ async fn a_node_that_missed_a_rotation_of_the_root_is_told_what_is_wrong() {
     cluster.root = rotating(&cluster.root, &new, &cluster.clock);
     manager.replace_credentials(cluster.credentials(Role::Manager)).unwrap();
     manager.replace_root(new.clone()).unwrap();
-    // The manager's certificate is still trusted under the old root, and the node's is refused only after the handshake.
+    // The manager's certificate is still trusted under the old root, and the node's is refused only
+    // after the handshake.
     for _ in 0..ATTEMPTS {
         let (reason, text) = distrust(&late, addr).await;
         assert_eq!(reason, Some(Distrust::Node), "{text}");

@@ -13,7 +13,8 @@ use crate::{is_standard, passphrase};
 
 /// Back up the swarm while it runs
 ///
-/// The file has everything that the managers store, also secrets, the CA key and join tokens. Any manager can write it.
+/// The file has everything that the managers store, also secrets, the CA key and join tokens. Any
+/// manager can write it.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep backup create --passphrase-file passphrase swarm.backup

@@ -1,7 +1,8 @@
 //! `skep backup`: the whole swarm in a file, and back.
 //!
-//! The crate `skep-backup` has the format of the files. `create` writes what a manager sends, `inspect` reads a file without a
-//! daemon, `restore` sends one to a daemon that is in no swarm, and `selected` restores single objects of a running swarm.
+//! The crate `skep-backup` has the format of the files. `create` writes what a manager sends,
+//! `inspect` reads a file without a daemon, `restore` sends one to a daemon that is in no swarm,
+//! and `selected` restores single objects of a running swarm.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,5 @@
-//! `skep backup restore`: sends a backup to a daemon that is in no swarm, or restores single objects.
+//! `skep backup restore`: sends a backup to a daemon that is in no swarm, or restores single
+//! objects.
 
 use std::iter;
 
@@ -19,17 +20,20 @@ const PART_BYTES: usize = 1 << 20;
 
 /// Restore the swarm, or single objects of it
 ///
-/// The swarm comes back with this daemon as its only manager. Workers that know the address connect by themselves, and keep
-/// their containers. With --only, objects are created or updated in the running swarm.
+/// The swarm comes back with this daemon as its only manager. Workers that know the address connect
+/// by themselves, and keep their containers. With --only, objects are created or updated in the
+/// running swarm.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep backup restore swarm.backup
   skep backup restore --only service/web --with-missing swarm.backup")]
 pub struct Restore {
-    /// Prove that the backup restores, in a temporary folder of the daemon; contacts nobody and changes nothing
+    /// Prove that the backup restores, in a temporary folder of the daemon; contacts nobody and
+    /// changes nothing
     #[arg(long, conflicts_with_all = ["only", "force", "advertise_addr", "availability"])]
     rehearse: bool,
-    /// Restore the swarm although managers of it still run; they keep their own state until you stop them
+    /// Restore the swarm although managers of it still run; they keep their own state until you
+    /// stop them
     #[arg(long, conflicts_with = "only")]
     force: bool,
     /// Address that other nodes use to reach this one [default: that of skepd]
@@ -38,7 +42,8 @@ pub struct Restore {
     /// Availability of this node: active, pause or drain [default: that of skepd]
     #[arg(long, value_name = "AVAILABILITY", conflicts_with = "only")]
     availability: Option<String>,
-    /// Object to restore in the running swarm: service/NAME, network/NAME, secret/NAME or config/NAME; can be repeated
+    /// Object to restore in the running swarm: service/NAME, network/NAME, secret/NAME or
+    /// config/NAME; can be repeated
     #[arg(long, value_name = "KIND/NAME")]
     only: Vec<Selector>,
     /// With --only: restore also missing networks, secrets and configs of services

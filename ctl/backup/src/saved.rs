@@ -33,7 +33,8 @@ impl Saved {
         Saved { objects, directory }
     }
 
-    /// The wanted objects in the order in which they are restored, with what their services need and the swarm lacks.
+    /// The wanted objects in the order in which they are restored, with what their services need
+    /// and the swarm lacks.
     pub fn with_references(
         &self,
         wanted: Vec<Selector>,

@@ -1,6 +1,7 @@
 //! Restores single objects of a backup in the running swarm, through the Control API.
 //!
-//! IDs differ between the backup and the swarm, so services are compared and restored by the names of what they use.
+//! IDs differ between the backup and the swarm, so services are compared and restored by the names
+//! of what they use.
 
 use skep_ctl_base::{
     errors::{Failure, one_line},
@@ -89,7 +90,8 @@ async fn restore_network(
     Ok("created")
 }
 
-/// Creates a secret or config. Of one that exists only the labels can change: managers refuse other data.
+/// Creates a secret or config. Of one that exists only the labels can change: managers refuse other
+/// data.
 async fn restore_payload(
     session: &Session,
     payload: Payload,

@@ -1,4 +1,5 @@
-//! The connection to the daemon: a client for each service, and plaintext HTTP/2 over its unix socket.
+//! The connection to the daemon: a client for each service, and plaintext HTTP/2 over its unix
+//! socket.
 
 use std::{io, path::Path, time::Duration};
 
@@ -30,10 +31,11 @@ use crate::errors::Failure;
 /// The largest reply taken: a listing of a big cluster is far over gRPC's default of 4 MiB.
 pub const REPLY_BYTES_MAX: usize = 256 << 20;
 
-/// How long a daemon may take to open its socket: it is on this machine, and only one that is frozen does not answer.
+/// How long a daemon may take to open its socket: it is on this machine, and only one that is
+/// frozen does not answer.
 const OPEN_MAX: Duration = Duration::from_secs(5);
-/// A daemon from which nothing came for so long is asked whether it still answers, while a call is under way: what streams has no
-/// deadline.
+/// A daemon from which nothing came for so long is asked whether it still answers, while a call is
+/// under way: what streams has no deadline.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Timeout for the answer to a keepalive ping.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -74,7 +76,8 @@ impl Connection {
         Connection { channel: self.channel.on_behalf_of(user), timeout: self.timeout }
     }
 
-    /// Opens `socket`. Every call then gets `timeout` as its deadline, unless the call says otherwise.
+    /// Opens `socket`. Every call then gets `timeout` as its deadline, unless the call says
+    /// otherwise.
     pub async fn open(socket: &Path, timeout: Duration) -> Result<Connection, Failure> {
         Connection::open_as("skep", socket, timeout).await
     }
@@ -109,8 +112,8 @@ impl Connection {
         Ok(Connection::new(channel, timeout))
     }
 
-    /// Opens SwarmKit's control socket of a stock manager, which speaks TLS. Calls of Skep's own services fail there with
-    /// `Unimplemented`.
+    /// Opens SwarmKit's control socket of a stock manager, which speaks TLS. Calls of Skep's own
+    /// services fail there with `Unimplemented`.
     pub async fn open_stock(socket: &Path, timeout: Duration) -> Result<Connection, Failure> {
         // The channel connects when it is first used, and would hide why that failed.
         let tried = dial(socket, OPEN_MAX.min(timeout)).await;

@@ -1,8 +1,9 @@
 //! Standard output, standard error and Ctrl-C, as a command sees them.
 //!
-//! The dashboard runs commands in its own process, each on a thread that [`capture`]s their output. So that no message
-//! escapes, `eprint!` and `eprintln!` of this module replace those of the standard library. Every
-//! crate with commands must import them with `#[macro_use] extern crate skep_ctl_base`.
+//! The dashboard runs commands in its own process, each on a thread that [`capture`]s their output.
+//! So that no message escapes, `eprint!` and `eprintln!` of this module replace those of the
+//! standard library. Every crate with commands must import them with
+//! `#[macro_use] extern crate skep_ctl_base`.
 
 use std::{
     cell::RefCell,
@@ -96,8 +97,8 @@ pub fn print_error(text: &str) {
     let _ = Stream::Err.write_all(text.as_bytes());
 }
 
-/// Resolves at Ctrl-C. Never resolves in a captured command, because a signal handler would keep Ctrl-C from ending the
-/// dashboard.
+/// Resolves at Ctrl-C. Never resolves in a captured command, because a signal handler would keep
+/// Ctrl-C from ending the dashboard.
 pub async fn interrupted() {
     if is_captured() || tokio::signal::ctrl_c().await.is_err() {
         std::future::pending().await

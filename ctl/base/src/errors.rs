@@ -130,7 +130,8 @@ impl Failure {
         Failure::Unreachable { socket: socket.to_owned(), source }
     }
 
-    /// Turns the status of a failed call into a failure to do `doing` (an infinitive: "list nodes").
+    /// Turns the status of a failed call into a failure to do `doing` (an infinitive: "list
+    /// nodes").
     pub fn call(doing: impl Into<String>) -> impl FnOnce(Status) -> Failure {
         let doing = doing.into();
         move |status| Failure::Call { doing, status: Box::new(status), hint: None }
@@ -238,7 +239,8 @@ fn is_worker(daemon: &GetStatusResponse) -> bool {
     daemon.role == "swarm-worker"
 }
 
-/// What to do about a daemon that is not an active manager, or that says what is wrong with it. Does not repeat that.
+/// What to do about a daemon that is not an active manager, or that says what is wrong with it.
+/// Does not repeat that.
 pub fn advice(daemon: &GetStatusResponse) -> Option<String> {
     let advice = match daemon.state() {
         DaemonState::Inactive => {

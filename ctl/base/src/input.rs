@@ -1,5 +1,5 @@
-//! What commands read: payloads from files, keys from the terminal or a pipe, and the syntax of options.
-//! Keys are wiped from memory when dropped.
+//! What commands read: payloads from files, keys from the terminal or a pipe, and the syntax of
+//! options. Keys are wiped from memory when dropped.
 
 use std::{
     collections::BTreeMap,
@@ -14,8 +14,8 @@ use zeroize::Zeroizing;
 
 use crate::errors::Failure;
 
-/// More than any payload that a swarm takes (secrets 500 KiB, configs 1000 KiB): what is larger is a mistake, and is
-/// better refused here than read into memory.
+/// More than any payload that a swarm takes (secrets 500 KiB, configs 1000 KiB): what is larger is
+/// a mistake, and is better refused here than read into memory.
 const PAYLOAD_BYTES_MAX: u64 = 4 << 20;
 
 /// The content of `file`, byte for byte; `-` is the standard input.
@@ -30,7 +30,8 @@ pub fn payload(file: &str) -> Result<Zeroizing<Vec<u8>>, Failure> {
     Ok(bytes)
 }
 
-/// The text in a file of any usual encoding, with `\n` as the end of lines; `-` is the standard input.
+/// The text in a file of any usual encoding, with `\n` as the end of lines; `-` is the standard
+/// input.
 pub fn text(path: &Path) -> Result<Zeroizing<String>, Failure> {
     let file = path.to_string_lossy();
     skep_input::read(open(&file)?)
@@ -38,7 +39,8 @@ pub fn text(path: &Path) -> Result<Zeroizing<String>, Failure> {
         .map_err(|source| no_text(&name_of(&file), source))
 }
 
-/// The PEM in a file of any usual encoding. Its bytes are kept where they can be: join tokens carry a digest of them.
+/// The PEM in a file of any usual encoding. Its bytes are kept where they can be: join tokens carry
+/// a digest of them.
 pub fn pem(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let file = path.to_string_lossy();
     skep_input::read(open(&file)?)
@@ -68,7 +70,8 @@ fn no_text(what: &str, error: TextError) -> Failure {
     Failure::Input { what: what.to_owned(), source }
 }
 
-/// A key: asked for on the terminal without showing it, or found in the standard input by its prefix.
+/// A key: asked for on the terminal without showing it, or found in the standard input by its
+/// prefix.
 pub fn key(prompt: &str, prefix: &str) -> Result<Zeroizing<String>, Failure> {
     let failed = |source| no_text("the key", source);
     let key = if io::stdin().is_terminal() {
@@ -83,7 +86,8 @@ pub fn key(prompt: &str, prefix: &str) -> Result<Zeroizing<String>, Failure> {
     })
 }
 
-/// Asks on the standard error and reads the answer from the standard input: yes only for `y` or `yes`, in either case.
+/// Asks on the standard error and reads the answer from the standard input: yes only for `y` or
+/// `yes`, in either case.
 pub fn confirmed(question: &str) -> Result<bool, Failure> {
     Ok(answered(question)?.unwrap_or(false))
 }
@@ -101,7 +105,8 @@ pub fn answered(question: &str) -> Result<Option<bool>, Failure> {
     Ok((io::stdin().is_terminal() || !line.is_empty()).then_some(yes))
 }
 
-/// A label, `KEY=VALUE` or `KEY`, from its text. A value may be anything; white space in a key is an error.
+/// A label, `KEY=VALUE` or `KEY`, from its text. A value may be anything; white space in a key is
+/// an error.
 pub fn label(text: &str) -> Result<String, InvalidValue> {
     let key = text.split('=').next().unwrap_or_default();
     if key.is_empty() {

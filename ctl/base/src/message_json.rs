@@ -16,8 +16,8 @@ pub static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
     DescriptorPool::decode(skep_proto::DESCRIPTOR_SET).expect("the build made the descriptors")
 });
 
-/// A message of the package `docker.swarmkit.v1`, whose type has this name. A part that is there and empty counts as absent:
-/// managers differ in whether they send it.
+/// A message of the package `docker.swarmkit.v1`, whose type has this name. A part that is there
+/// and empty counts as absent: managers differ in whether they send it.
 pub fn message_json(name: &str, message: &impl Message) -> Json {
     object(&dynamic(&format!("docker.swarmkit.v1.{name}"), message))
 }

@@ -53,7 +53,8 @@ impl std::str::FromStr for Format {
 /// The options of every listing.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ListOptions {
-    /// Output format: table, json, a template such as '{{.ID}} {{.Name}}', or fields such as id,name
+    /// Output format: table, json, a template such as '{{.ID}} {{.Name}}', or fields such as
+    /// id,name
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     pub format: Format,
     /// Show IDs only
@@ -64,8 +65,8 @@ pub struct ListOptions {
 /// The option of every inspection.
 #[derive(Clone, Debug, clap::Args)]
 pub struct InspectOptions {
-    /// Output format: json (one line), a template such as '{{.Spec.Name}}', or fields such as id,spec.name [default:
-    /// indented JSON]
+    /// Output format: json (one line), a template such as '{{.Spec.Name}}', or fields such as
+    /// id,spec.name [default: indented JSON]
     #[arg(short, long, value_name = "FORMAT", default_value = "", hide_default_value = true)]
     pub format: Format,
 }
@@ -275,7 +276,8 @@ pub fn short_id(id: &str) -> &str {
     id.get(..SHORT_ID_LEN).unwrap_or(id)
 }
 
-/// A cell's text without what could drive the terminal or break the row, and its width on a terminal. Spaces stay.
+/// A cell's text without what could drive the terminal or break the row, and its width on a
+/// terminal. Spaces stay.
 fn visible(cell: &str) -> (Cow<'_, str>, usize) {
     if cell.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         return (cell.into(), cell.len());

@@ -7,7 +7,8 @@ use crate::errors::one_line;
 /// Where values begin: behind the longest of the usual headings.
 const VALUES_AT: usize = 16;
 
-/// The lines of a page. Names and texts come from other machines, so nothing in them may drive the terminal.
+/// The lines of a page. Names and texts come from other machines, so nothing in them may drive the
+/// terminal.
 #[derive(Default)]
 pub struct Page(Vec<String>);
 

@@ -1,4 +1,5 @@
-//! Finds the object that an operator names by its id, its name, or a unique prefix of its id, in this order.
+//! Finds the object that an operator names by its id, its name, or a unique prefix of its id, in
+//! this order.
 
 use skep_client::machines;
 use skep_proto::swarmkit::Node;

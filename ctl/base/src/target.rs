@@ -107,7 +107,8 @@ impl Target {
         self.open_as("skep", timeout).await
     }
 
-    /// Like [`open`](Self::open), with this `user-agent`. A user's token also counts on the control socket.
+    /// Like [`open`](Self::open), with this `user-agent`. A user's token also counts on the control
+    /// socket.
     pub async fn open_as(
         &self,
         user_agent: &'static str,

@@ -1,4 +1,5 @@
-//! Authentication: a browser signs in with a printed link, the password, or as a user, and then has a session.
+//! Authentication: a browser signs in with a printed link, the password, or as a user, and then has
+//! a session.
 
 use std::{
     collections::VecDeque,
@@ -22,7 +23,8 @@ use crate::user::User;
 
 /// Random bytes of a token.
 const TOKEN_BYTES: usize = 32;
-/// Maximum sessions of the link or the password; beyond it, the one that was idle for longest is dropped.
+/// Maximum sessions of the link or the password; beyond it, the one that was idle for longest is
+/// dropped.
 const SESSIONS_MAX: usize = 64;
 
 /// Maximum number of sessions of one user. Each active session costs the managers one watch.

@@ -1,7 +1,8 @@
-//! The commands of `skep` that pages run: the same code, with exactly the words that the page shows.
+//! The commands of `skep` that pages run: the same code, with exactly the words that the page
+//! shows.
 //!
-//! What is not in the table is refused. None of these commands prints a token, a key or the data of a secret, reads a file
-//! of this machine, or takes a variable of this process.
+//! What is not in the table is refused. None of these commands prints a token, a key or the data of
+//! a secret, reads a file of this machine, or takes a variable of this process.
 
 use std::{fmt, io, sync::Arc, thread};
 
@@ -153,7 +154,8 @@ impl fmt::Debug for Skep {
 }
 
 impl Skep {
-    /// `runner` gets the arguments of a command. It is called on a new thread, and blocks until the command has ended.
+    /// `runner` gets the arguments of a command. It is called on a new thread, and blocks until the
+    /// command has ended.
     pub fn with_runner(
         runner: impl Fn(Vec<String>) -> io::Result<Printed> + Send + Sync + 'static,
     ) -> Skep {
@@ -163,15 +165,17 @@ impl Skep {
         })
     }
 
-    /// Like [`with_runner`](Self::with_runner), for a runner that makes its calls on behalf of the user.
+    /// Like [`with_runner`](Self::with_runner), for a runner that makes its calls on behalf of the
+    /// user.
     pub fn with_user_runner(
         runner: impl Fn(Vec<String>, OnBehalfOf) -> io::Result<Printed> + Send + Sync + 'static,
     ) -> Skep {
         Skep { runner: Arc::new(runner), permits: Arc::new(Semaphore::new(COMMANDS_MAX)) }
     }
 
-    /// Runs a command without checking its `verdict`. The error is a message for the page. A command that has started runs to
-    /// its end even if the future is dropped, so that closing a page leaves no change half done.
+    /// Runs a command without checking its `verdict`. The error is a message for the page. A
+    /// command that has started runs to its end even if the future is dropped, so that closing a
+    /// page leaves no change half done.
     pub async fn run(&self, words: Vec<String>) -> Result<Printed, RunError> {
         self.run_for(words, OnBehalfOf::default()).await
     }

@@ -89,8 +89,8 @@ impl Hosts {
         format!("{}://{host}", self.scheme())
     }
 
-    /// The address of the browser. Behind a proxy, which is on this machine or in a private network, it is the one that the proxy
-    /// has added.
+    /// The address of the browser. Behind a proxy, which is on this machine or in a private
+    /// network, it is the one that the proxy has added.
     pub(crate) fn browser(&self, request: &http::request::Parts) -> Option<IpAddr> {
         let peer = request.extensions.get::<Peer>().and_then(|peer| peer.0);
         let is_near = peer.is_some_and(|addr| match addr {
@@ -134,7 +134,8 @@ impl Hosts {
     }
 }
 
-/// The host and port that the request is for, if they are ours and none but our own pages can have sent it.
+/// The host and port that the request is for, if they are ours and none but our own pages can have
+/// sent it.
 pub fn check(hosts: &Hosts, method: &Method, headers: &HeaderMap) -> Result<Authority, Refusal> {
     let text = |name| headers.get(name).map(|value: &HeaderValue| value.to_str().unwrap_or("?"));
     let host = text(header::HOST).and_then(|host| host.parse::<Authority>().ok());
@@ -167,7 +168,8 @@ pub fn check(hosts: &Hosts, method: &Method, headers: &HeaderMap) -> Result<Auth
     Ok(host)
 }
 
-/// Whether a person has followed a link to a page, from wherever. A page is the same file for everybody, and changes nothing.
+/// Whether a person has followed a link to a page, from wherever. A page is the same file for
+/// everybody, and changes nothing.
 pub fn is_link_to_page(method: &Method, path: &str, headers: &HeaderMap) -> bool {
     method == Method::GET
         && !path.starts_with("/api/")

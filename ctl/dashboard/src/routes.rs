@@ -1,6 +1,7 @@
 //! The server: pages for everybody, and the swarm for those who are signed in.
 //!
-//! Nothing changes by a GET. Each request passes `guard` first; what is below `/api/` also needs a session, which is a cookie.
+//! Nothing changes by a GET. Each request passes `guard` first; what is below `/api/` also needs a
+//! session, which is a cookie.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -62,7 +63,8 @@ pub struct Inner {
 /// The state that all handlers share.
 pub type Context = Arc<Inner>;
 
-/// The dashboard of one swarm. Cheap to clone; it follows the swarm until the last clone is dropped.
+/// The dashboard of one swarm. Cheap to clone; it follows the swarm until the last clone is
+/// dropped.
 #[derive(Clone)]
 pub struct Dashboard {
     context: Context,

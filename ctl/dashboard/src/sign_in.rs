@@ -98,7 +98,8 @@ impl Browser {
         pairs.find(|(key, _)| key.trim() == name).map(|(_, value)| value)
     }
 
-    /// A cookie that is sent with requests of our own pages only, and that scripts cannot read. `value` is our own text.
+    /// A cookie that is sent with requests of our own pages only, and that scripts cannot read.
+    /// `value` is our own text.
     fn set_cookie(
         &self,
         context: &Inner,

@@ -1,4 +1,5 @@
-//! A user of the swarm who has signed in. All calls for them carry their token, so the managers decide what they see.
+//! A user of the swarm who has signed in. All calls for them carry their token, so the managers
+//! decide what they see.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},

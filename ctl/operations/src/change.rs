@@ -13,9 +13,10 @@ use skep_proto::swarmkit::{
 /// Maximum number of attempts of an update. The managers' own updates of a service conflict too.
 const UPDATE_ATTEMPTS_MAX: usize = 20;
 
-/// Changes the spec of the service that `given` names with `edit`, which may run several times. A spec that stays as it
-/// is, is not sent: it would take the place of the previous one, and an update would be lost that could be rolled back.
-/// A job is sent anyway, since each update is a new run of it.
+/// Changes the spec of the service that `given` names with `edit`, which may run several times. A
+/// spec that stays as it is, is not sent: it would take the place of the previous one, and an
+/// update would be lost that could be rolled back. A job is sent anyway, since each update is a new
+/// run of it.
 pub async fn change(
     connection: &Connection,
     given: &str,

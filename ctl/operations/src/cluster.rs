@@ -10,10 +10,12 @@ use skep_proto::swarmkit::{
     UpdateNodeRequest,
 };
 
-/// Maximum number of attempts of an update. Each conflict means that another update succeeded, so a few are enough.
+/// Maximum number of attempts of an update. Each conflict means that another update succeeded, so a
+/// few are enough.
 const UPDATE_ATTEMPTS_MAX: usize = 10;
 
-/// Label of the cluster's spec that says how the raft group ticks; skepd reads it. Without it the group ticks as SwarmKit does.
+/// Label of the cluster's spec that says how the raft group ticks; skepd reads it. Without it the
+/// group ticks as SwarmKit does.
 pub const TIMING_LABEL: &str = "skep.raft.timing";
 /// Its value for fast ticks, which stock managers cannot follow.
 const TIMING_FAST: &str = "fast";
@@ -43,7 +45,8 @@ pub async fn cluster(connection: &Connection) -> Result<Cluster, Failure> {
     clusters.into_iter().next().ok_or(Failure::Incomplete { doing: doing(), missing: "cluster" })
 }
 
-/// Changes the cluster's spec with `change`, which may run several times, and rotates what `rotation` says.
+/// Changes the cluster's spec with `change`, which may run several times, and rotates what
+/// `rotation` says.
 pub async fn update_cluster(
     connection: &Connection,
     rotation: KeyRotation,
@@ -72,8 +75,8 @@ pub async fn update_cluster(
     Err(Failure::Contended { doing: doing.into(), attempts: UPDATE_ATTEMPTS_MAX })
 }
 
-/// Changes a node's spec with `change`, which may run several times and says whether there is anything to change.
-/// Gives whether the node was changed.
+/// Changes a node's spec with `change`, which may run several times and says whether there is
+/// anything to change. Gives whether the node was changed.
 pub async fn update_node(
     mut connection: &Connection,
     node: Node,

@@ -37,8 +37,8 @@ impl Difference {
     }
 }
 
-/// The differences of two JSON objects, in the order of their fields. Elements of a list are compared as wholes, and
-/// wherever they stand.
+/// The differences of two JSON objects, in the order of their fields. Elements of a list are
+/// compared as wholes, and wherever they stand.
 pub fn differences(old: &Value, new: &Value) -> Vec<Difference> {
     let (mut before, mut after) = (BTreeMap::new(), BTreeMap::new());
     fields(String::new(), old, &mut before);

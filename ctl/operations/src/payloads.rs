@@ -54,7 +54,8 @@ pub async fn create(connection: &Connection, payload: &Payload) -> Result<String
     id.ok_or_else(|| Status::internal("the reply has no object"))
 }
 
-/// Replaces the labels, and returns the new version. Fails with `InvalidArgument` if `data` is neither empty nor the stored data.
+/// Replaces the labels, and returns the new version. Fails with `InvalidArgument` if `data` is
+/// neither empty nor the stored data.
 pub async fn update(
     connection: &Connection,
     stored: &StoredPayload,

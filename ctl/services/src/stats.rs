@@ -61,7 +61,8 @@ pub struct Stats {
     /// Print the last hour of one service or node
     #[arg(long, conflicts_with_all = ["by", "stack"])]
     history: bool,
-    /// Output format: table, json, a template such as '{{.Name}} {{.MemoryBytes}}', or fields such as name,cpu
+    /// Output format: table, json, a template such as '{{.Name}} {{.MemoryBytes}}', or fields such
+    /// as name,cpu
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     format: Format,
     /// Count only the tasks of these services

@@ -5,7 +5,8 @@
 pub struct Line {
     /// Its words without their quotes. The last one, which may be empty, is being completed.
     pub words: Vec<String>,
-    /// How many bytes of the last word bash keeps: it replaces only what follows a word break such as `=`.
+    /// How many bytes of the last word bash keeps: it replaces only what follows a word break such
+    /// as `=`.
     kept: usize,
     /// The quote that the last word is in.
     quote: Option<char>,
@@ -17,7 +18,8 @@ impl Line {
         Line { words, kept: 0, quote: None }
     }
 
-    /// Splits `text` as a shell does. `breaks` are the characters after which bash begins a new word for completion.
+    /// Splits `text` as a shell does. `breaks` are the characters after which bash begins a new
+    /// word for completion.
     pub fn parse(text: &str, breaks: &str) -> Line {
         let mut words = Vec::new();
         let (mut word, mut kept, mut kept_before_quote) = (String::new(), 0, 0);

@@ -1,7 +1,8 @@
 //! `skep completion`, and the command that its scripts call on Tab.
 //!
-//! Arguments that take the name of an object are marked with [`NameArg`]. `lookup` asks the daemon for names, `line` parses what
-//! was typed and quotes what is inserted. Completion only reads: it prints candidates, or nothing.
+//! Arguments that take the name of an object are marked with [`NameArg`]. `lookup` asks the daemon
+//! for names, `line` parses what was typed and quotes what is inserted. Completion only reads: it
+//! prints candidates, or nothing.
 
 mod line;
 mod lookup;

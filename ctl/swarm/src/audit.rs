@@ -51,7 +51,8 @@ pub struct Audit {
     /// Show at most this number of the newest records
     #[arg(long, value_name = "NUMBER", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     limit: u32,
-    /// Output format: table, json, a template such as '{{.User}} {{.Action}}', or fields such as time,manager,user
+    /// Output format: table, json, a template such as '{{.User}} {{.Action}}', or fields such as
+    /// time,manager,user
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     format: Format,
 }

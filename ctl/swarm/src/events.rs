@@ -23,13 +23,15 @@ pub struct Events {
     /// Kind of object to show changes of; can be repeated
     #[arg(long = "type", value_name = "KIND", value_parser = clap::builder::PossibleValuesParser::new(KINDS))]
     kinds: Vec<String>,
-    /// Output format: table (text), json, or a template such as '{{.Type}} {{.Action}} {{.Actor.ID}}'
+    /// Output format: table (text), json, or a template such as '{{.Type}} {{.Action}}
+    /// {{.Actor.ID}}'
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     format: Format,
     /// Exit after this number of changes
     #[arg(long, value_name = "NUMBER")]
     limit: Option<u64>,
-    /// Show changes since a time (2026-01-02T15:04:05Z) or duration (10m), as far as the manager still holds them
+    /// Show changes since a time (2026-01-02T15:04:05Z) or duration (10m), as far as the manager
+    /// still holds them
     #[arg(long, value_name = "TIME", value_parser = time_arg::parse, allow_hyphen_values = true)]
     since: Option<TimeArg>,
     /// Show changes until a time or duration, then exit

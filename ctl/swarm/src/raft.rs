@@ -174,7 +174,8 @@ fn row(member: &RaftPeer, status: &GetRaftStatusResponse) -> Value {
     })
 }
 
-/// Followers send each other nothing but votes, so a follower that got nothing through to another knows nothing.
+/// Followers send each other nothing but votes, so a follower that got nothing through to another
+/// knows nothing.
 fn reachable(member: &RaftPeer, own: bool, leads: bool) -> String {
     if member.unreachable_seconds > 0 {
         let silent_for = Duration::from_secs(member.unreachable_seconds);

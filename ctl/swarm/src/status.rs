@@ -27,7 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Show the state of the daemon
 #[derive(Debug, clap::Args)]
 pub struct StatusCommand {
-    /// Wait until the daemon is active and, on a manager, the swarm has a leader and a quorum; exit code 3 on timeout
+    /// Wait until the daemon is active and, on a manager, the swarm has a leader and a quorum; exit
+    /// code 3 on timeout
     #[arg(long, value_name = "DURATION", value_parser = skep_input::duration::duration)]
     wait: Option<Duration>,
     #[command(flatten)]
@@ -35,7 +36,8 @@ pub struct StatusCommand {
 }
 
 impl StatusCommand {
-    /// Prints the state. It opens the socket itself, since with `--wait` the daemon may not even be there yet.
+    /// Prints the state. It opens the socket itself, since with `--wait` the daemon may not even be
+    /// there yet.
     pub async fn run(self, target: &Target, timeout: Duration) -> Result<(), Failure> {
         let mut output = Output::stdout();
         let status = match self.wait {

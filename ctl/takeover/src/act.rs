@@ -1,4 +1,5 @@
-//! Carries a step out. Each can be done again without harm, so a call that failed on its way is simply made again.
+//! Carries a step out. Each can be done again without harm, so a call that failed on its way is
+//! simply made again.
 
 use std::{
     path::{Path, PathBuf},
@@ -17,7 +18,8 @@ use zeroize::Zeroizing;
 
 use crate::{check::SWARM_SOCKET, engine, plan::Step};
 
-/// A join dials managers, asks for a certificate and waits for the leader to dial back. A transfer waits for an election.
+/// A join dials managers, asks for a certificate and waits for the leader to dial back. A transfer
+/// waits for an election.
 const LONG_LIMIT_MIN: Duration = Duration::from_secs(60);
 
 /// How this daemon gets into the swarm.
@@ -35,12 +37,12 @@ pub struct JoinOptions {
     /// Manager join token; '-' reads it from standard input
     #[arg(long, help_heading = "Joining", env = "SKEP_JOIN_TOKEN", hide_env_values = true)]
     token: Option<String>,
-    /// Socket of a manager's Docker Engine on this machine, to read the addresses and the token from [default: the
-    /// engine of skepd]
+    /// Socket of a manager's Docker Engine on this machine, to read the addresses and the token
+    /// from [default: the engine of skepd]
     #[arg(long, help_heading = "Joining", value_name = "PATH")]
     pub docker_socket: Option<PathBuf>,
-    /// SwarmKit control socket of that engine, for the checks before joining [default: /var/run/docker/swarm/control.sock if
-    /// the Docker socket is /var/run/docker.sock]
+    /// SwarmKit control socket of that engine, for the checks before joining [default:
+    /// /var/run/docker/swarm/control.sock if the Docker socket is /var/run/docker.sock]
     #[arg(long, help_heading = "Joining", value_name = "PATH")]
     swarm_socket: Option<PathBuf>,
     /// Whether this skepd pairs with an engine.

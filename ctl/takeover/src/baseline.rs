@@ -43,7 +43,8 @@ pub struct Container {
 pub struct Baseline {
     /// The running containers, by task ID.
     pub containers: BTreeMap<String, Container>,
-    /// Objects by kind and ID, such as `service 1f2…`, each with its name and all that was asked for.
+    /// Objects by kind and ID, such as `service 1f2…`, each with its name and all that was asked
+    /// for.
     pub objects: BTreeMap<String, Value>,
 }
 

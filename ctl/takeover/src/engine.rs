@@ -1,5 +1,5 @@
-//! The Docker Engine of this machine, asked through its socket: it knows the swarm's managers and the token that lets others
-//! in, and can remove a node that has left.
+//! The Docker Engine of this machine, asked through its socket: it knows the swarm's managers and
+//! the token that lets others in, and can remove a node that has left.
 
 use std::path::Path;
 

@@ -1,8 +1,9 @@
-//! `skep takeover`: Skep managers replace the stock managers of a running Docker Swarm, and the other way round.
+//! `skep takeover`: Skep managers replace the stock managers of a running Docker Swarm, and the
+//! other way round.
 //!
-//! `check` says beforehand what would stop or break. `observe` looks at the swarm, `plan` decides what comes next, `run`
-//! goes round: look, decide, ask, do. `record` is the file that outlives a run, `baseline` compares containers and objects
-//! with what was there before.
+//! `check` says beforehand what would stop or break. `observe` looks at the swarm, `plan` decides
+//! what comes next, `run` goes round: look, decide, ask, do. `record` is the file that outlives a
+//! run, `baseline` compares containers and objects with what was there before.
 
 #![forbid(unsafe_code)]
 
@@ -54,8 +55,8 @@ pub enum Command {
 
 /// Replace the managers of a Docker Swarm with Skep managers
 ///
-/// Containers keep running. The command prompts before each change; without --yes and without a terminal it only prints the
-/// steps. It can be interrupted and run again at any time.
+/// Containers keep running. The command prompts before each change; without --yes and without a
+/// terminal it only prints the steps. It can be interrupted and run again at any time.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep takeover run
@@ -97,7 +98,8 @@ pub struct Undo {
     /// Nodes to promote: IDs, ID prefixes or host names [default: the stock managers in the record]
     #[arg(long, value_name = "NODE", num_args = 1.., add = NameArg::NODE)]
     to: Vec<String>,
-    /// Socket of a Docker Engine of this machine, to remove the node of this skepd with [default: the engine of skepd]
+    /// Socket of a Docker Engine of this machine, to remove the node of this skepd with [default:
+    /// the engine of skepd]
     #[arg(long, value_name = "PATH")]
     docker_socket: Option<std::path::PathBuf>,
     /// Accept the changes since the start, and compare with the present state from now on

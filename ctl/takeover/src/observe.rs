@@ -16,7 +16,8 @@ use skep_proto::{
 
 use crate::inventory::{engine_version, is_skep};
 
-/// A member that lacks at most this many log entries is caught up: a busy swarm writes while one looks.
+/// A member that lacks at most this many log entries is caught up: a busy swarm writes while one
+/// looks.
 const LAG_ENTRIES_MAX: u64 = 500;
 
 /// The role of the local daemon in the swarm.
@@ -47,8 +48,8 @@ pub enum Kind {
 pub struct Member {
     pub leader: bool,
     pub reachable: bool,
-    /// Whether it has nearly all of the log. Only the leader knows: nothing unless the local daemon leads or is asked
-    /// about itself.
+    /// Whether it has nearly all of the log. Only the leader knows: nothing unless the local daemon
+    /// leads or is asked about itself.
     pub caught_up: Option<bool>,
 }
 

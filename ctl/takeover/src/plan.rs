@@ -1,5 +1,6 @@
-//! What comes next, decided from the swarm at one moment. Pure: no clock, no calls. So a run can be interrupted anywhere and
-//! begun again: it never depends on what an earlier one has done, only on what there is.
+//! What comes next, decided from the swarm at one moment. Pure: no clock, no calls. So a run can be
+//! interrupted anywhere and begun again: it never depends on what an earlier one has done, only on
+//! what there is.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -205,7 +206,8 @@ fn undo(view: &SwarmView, goal: &Goal) -> Step {
             };
         }
     }
-    // A Skep leader restores role constraints once the engine of every paired manager is a manager itself.
+    // A Skep leader restores role constraints once the engine of every paired manager is a manager
+    // itself.
     let all_promoted = view.nodes.iter().all(|node| !node.is_manager_by_pair || node.manages());
     if all_promoted && view.nodes.iter().any(|node| node.kind == Kind::Stock && node.has_role_label)
     {
@@ -215,7 +217,8 @@ fn undo(view: &SwarmView, goal: &Goal) -> Step {
             Step::Lead(view.own.clone())
         };
     }
-    // They go while this one leads, if it does: a stock leader does not tell nodes that they were removed.
+    // They go while this one leads, if it does: a stock leader does not tell nodes that they were
+    // removed.
     let others = view.nodes.iter().filter(|n| n.kind == Kind::Skep && n.id != view.own);
     for node in others {
         if node.wanted == NodeRole::Manager {
@@ -232,7 +235,8 @@ fn undo(view: &SwarmView, goal: &Goal) -> Step {
         let next = view.nodes.iter().find(|node| goal.back_to.contains(&node.id));
         return next.map_or(Step::Done, |node| Step::Lead(node.id.clone()));
     }
-    // Engines that stay workers come last, or the labels of the others would look like constraints to restore.
+    // Engines that stay workers come last, or the labels of the others would look like constraints
+    // to restore.
     let engines = view.nodes.iter().filter(|node| node.kind == Kind::Stock);
     let labelled = engines.filter(|node| node.partner.is_some() || node.has_role_label);
     if let Some(node) = labelled.min_by_key(|node| !node.manages()) {
@@ -260,7 +264,8 @@ fn is_caught_up(node: &Node) -> bool {
 /// More steps than any swarm takes: a group has 64 members at most.
 const FORECAST_MAX: usize = 1000;
 
-/// All steps from here to the goal, if each has its effect. Ends with a join: what follows is not known before it.
+/// All steps from here to the goal, if each has its effect. Ends with a join: what follows is not
+/// known before it.
 pub fn forecast(mut view: SwarmView, mut goal: Goal) -> Vec<Step> {
     let mut steps = Vec::new();
     while steps.len() < FORECAST_MAX {

@@ -93,7 +93,8 @@ pub struct RunLock {
 }
 
 impl RecordFile {
-    /// The file that the operator names, or that of this cluster; when the cluster is not known, the only one there is.
+    /// The file that the operator names, or that of this cluster; when the cluster is not known,
+    /// the only one there is.
     pub fn locate(named: Option<&Path>, cluster: &str) -> Result<Option<RecordFile>, Failure> {
         if let Some(path) = named {
             return Ok(Some(RecordFile { path: path.to_owned() }));
@@ -148,7 +149,8 @@ impl RecordFile {
         serde_json::from_slice(&text).map(Some).map_err(|error| damaged(error.to_string()))
     }
 
-    /// Changes the record, or makes one from what `new` gives. Others that change it at the same time wait.
+    /// Changes the record, or makes one from what `new` gives. Others that change it at the same
+    /// time wait.
     pub fn update(
         &self,
         new: impl FnOnce() -> Record,

@@ -23,7 +23,8 @@ pub const PACKAGES: [&str; 2] = ["playwright-core@1.66.0", "axe-core@4.14.1"];
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(30);
 pub const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/dashboard/tests");
 
-/// A dashboard for this socket, and the command that uses it in a browser; `None` if the test is skipped.
+/// A dashboard for this socket, and the command that uses it in a browser; `None` if the test is
+/// skipped.
 fn in_browser(script: &str, socket: &Path) -> Option<(Dashboard, Command)> {
     if skipped(missing_programs("tests in a browser", &["chromium", "node", "npm"])) {
         return None;

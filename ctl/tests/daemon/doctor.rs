@@ -25,7 +25,8 @@ fn doctor(manager: &Skepd, severities: &[&str]) -> (Vec<String>, Option<i32>) {
     (ids.collect(), output.status.code())
 }
 
-/// Waits until there are exactly these problems. Others find out a moment later that a manager is gone.
+/// Waits until there are exactly these problems. Others find out a moment later that a manager is
+/// gone.
 async fn problems_become(manager: &Skepd, expected: &[&str]) {
     let settled = wait::until("the problems to be found", SETTLE_LIMIT, async || {
         match doctor(manager, &["problem"]) {

@@ -1,8 +1,9 @@
-//! Tests that the documentation is correct: examples marked `console run` are run against a real daemon, and the
-//! operators' pages must have every command and option of `skep`.
+//! Tests that the documentation is correct: examples marked `console run` are run against a real
+//! daemon, and the operators' pages must have every command and option of `skep`.
 //!
-//! The output of an example includes standard error. Environment and working folder are the daemon's. The examples of a
-//! page run in order against one daemon; most pages use three simulated workers.
+//! The output of an example includes standard error. Environment and working folder are the
+//! daemon's. The examples of a page run in order against one daemon; most pages use three simulated
+//! workers.
 
 use std::{collections::BTreeSet, path::Path, process::Command};
 

@@ -33,7 +33,8 @@ fn no_event_is_lost_or_repeated_between_history_and_new_events() {
     let (past, present) = (names("past", 5), names("present", 40));
     create(&daemon, &past);
     let since = time_of(&daemon, &past[0]);
-    // The stream starts while configs are created, and ends when all of them were received, or much too late.
+    // The stream starts while configs are created, and ends when all of them were received, or much
+    // too late.
     let command = format!("{EVENTS} --since {since} --until -60s --limit 45");
     let shown = thread::scope(|scope| {
         scope.spawn(|| create(&daemon, &present));

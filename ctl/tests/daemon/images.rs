@@ -34,7 +34,8 @@ impl Setup {
         self.daemon.write("config.json", &config.to_string());
     }
 
-    /// Runs a shell command with lookups turned on. `$APP` is the repository. Returns its output and exit code.
+    /// Runs a shell command with lookups turned on. `$APP` is the repository. Returns its output
+    /// and exit code.
     fn run(&self, command: &str) -> (String, i32) {
         let output = self.daemon.run(&format!(
             "export SKEP_RESOLVE_IMAGE= SKEP_ENGINE_CONFIG=. DOCKER_CONFIG=. APP={}/app; {command}",

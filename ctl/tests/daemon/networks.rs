@@ -37,8 +37,8 @@ fn subnets_are_stored_without_host_bits() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// Engines give their load balancer the first address after the gateway's by themselves, so that a task or service with that
-/// address cannot start.
+/// Engines give their load balancer the first address after the gateway's by themselves, so that a
+/// task or service with that address cannot start.
 #[test]
 fn the_ipv6_address_that_engines_take_is_given_to_nobody() {
     let daemon = Daemon::init();

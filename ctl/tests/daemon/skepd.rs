@@ -52,7 +52,8 @@ impl Daemon {
     /// Starts a manager with simulated workers, using `skepd dev`.
     pub fn with_workers(count: u32) -> Daemon {
         let folder = tempfile::tempdir().unwrap();
-        // Beside other tests, a debug build would not answer a thousand joins in time. Without root, nice only warns.
+        // Beside other tests, a debug build would not answer a thousand joins in time. Without
+        // root, nice only warns.
         let mut process = Command::new("nice")
             .args(["-n", if count >= 1_000 { "-5" } else { "0" }])
             .arg(programs().join("skepd"))
@@ -63,7 +64,8 @@ impl Daemon {
             .stderr(std::fs::File::create(folder.path().join("log")).unwrap())
             .spawn()
             .unwrap();
-        // It prints the next steps when everything is up. Keep reading, or its later output would fail.
+        // It prints the next steps when everything is up. Keep reading, or its later output would
+        // fail.
         let said = BufReader::new(process.stdout.take().unwrap());
         let said = said.lines().map_while(Result::ok);
         let said: Vec<String> = said.take_while(|line| !line.starts_with("Ctrl-C")).collect();
@@ -75,7 +77,8 @@ impl Daemon {
         daemon
     }
 
-    /// The manager's own agent registers a moment after the initialization, and the examples show a ready node.
+    /// The manager's own agent registers a moment after the initialization, and the examples show a
+    /// ready node.
     fn await_own_session(&self) {
         let deadline = Instant::now() + Duration::from_secs(60);
         while text(&self.run("skep node ls --format '{{.Status}}'")) != "Ready\n" {

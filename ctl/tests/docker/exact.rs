@@ -1,4 +1,5 @@
-//! What Docker's API answers about an object is what the engine answers, to the letter: scripts and templates see the raw text.
+//! What Docker's API answers about an object is what the engine answers, to the letter: scripts and
+//! templates see the raw text.
 
 use serde::Serialize;
 use serde_json::Value;

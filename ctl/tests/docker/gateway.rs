@@ -1,4 +1,5 @@
-//! Makes the control socket of a stock manager, which speaks TLS, usable for `skep`, which does not.
+//! Makes the control socket of a stock manager, which speaks TLS, usable for `skep`, which does
+//! not.
 
 use std::path::Path;
 

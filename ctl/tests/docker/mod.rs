@@ -1,6 +1,7 @@
-//! Compares `skep … inspect` with `docker … inspect`: for objects with every field set that the engine supports, both
-//! must print the same fields and values. Uses a stock engine in a network namespace. Without root or an engine the
-//! test is skipped, or fails if `SKEP_TEST_REQUIRE_ALL` is set.
+//! Compares `skep … inspect` with `docker … inspect`: for objects with every field set that the
+//! engine supports, both must print the same fields and values. Uses a stock engine in a network
+//! namespace. Without root or an engine the test is skipped, or fails if `SKEP_TEST_REQUIRE_ALL` is
+//! set.
 
 mod exact;
 mod gateway;

@@ -1,4 +1,5 @@
-//! What clients send becomes the message that the engine makes of it, and is refused with the engine's words.
+//! What clients send becomes the message that the engine makes of it, and is refused with the
+//! engine's words.
 
 use http_body_util::{BodyExt as _, Full};
 use hyper::{Request, body::Bytes, client::conn::http1};

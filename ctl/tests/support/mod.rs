@@ -12,8 +12,8 @@ use std::{
 pub use daemon::FakeDaemon;
 pub use world::{World, manager, worker};
 
-/// Runs `skep` against a socket and gives what a terminal would show: standard output as it is, lines of the standard
-/// error with '! ' before them, and the exit code if it is not 0.
+/// Runs `skep` against a socket and gives what a terminal would show: standard output as it is,
+/// lines of the standard error with '! ' before them, and the exit code if it is not 0.
 pub fn transcript(socket: &Path, arguments: &[&str], input: impl AsRef<[u8]>) -> String {
     let mut child = Command::new(env!("CARGO_BIN_EXE_skep"))
         .args(arguments)

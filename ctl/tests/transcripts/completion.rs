@@ -122,8 +122,8 @@ fn completion_prints_nothing_without_an_answer() {
     assert_eq!(transcript(&socket, &["__complete", "bash"], ""), "");
 }
 
-/// Types `keys` into a shell with the completion script, in a folder where no file may appear. Returns the output of
-/// the commands.
+/// Types `keys` into a shell with the completion script, in a folder where no file may appear.
+/// Returns the output of the commands.
 fn typed(daemon: &FakeDaemon, mut shell: Command, keys: &str) -> String {
     let folder = tempfile::tempdir().unwrap();
     let programs = Path::new(env!("CARGO_BIN_EXE_skep")).parent().unwrap();

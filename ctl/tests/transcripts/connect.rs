@@ -1,4 +1,5 @@
-//! Transcripts for the network options of services: networks, published ports, endpoint modes and names.
+//! Transcripts for the network options of services: networks, published ports, endpoint modes and
+//! names.
 
 use skep_proto::swarmkit::{
     Endpoint, NetworkAttachmentConfig, Service, TaskSpec, endpoint::VirtualIp,

@@ -66,8 +66,8 @@ fn the_end_of_the_stream_is_an_error() {
     assert!(shown.ends_with(end), "{shown}");
 }
 
-/// A daemon with configs that still has the changes after version `held`. Each change is "VERSION ACTION NAME", and its
-/// time is the version in Unix seconds.
+/// A daemon with configs that still has the changes after version `held`. Each change is "VERSION
+/// ACTION NAME", and its time is the version in Unix seconds.
 fn with_history(held: u64, changes: &[&str]) -> FakeDaemon {
     let mut world = World::active();
     for node in &mut world.nodes {

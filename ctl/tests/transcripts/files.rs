@@ -19,7 +19,8 @@ fn saved(text: &str) -> [(&'static str, Vec<u8>); 4] {
     ]
 }
 
-/// Creates a service with an env file, and gives its environment, or what the command printed if there is no service.
+/// Creates a service with an env file, and gives its environment, or what the command printed if
+/// there is no service.
 fn environment(daemon: &FakeDaemon, file: &str, content: &[u8]) -> Result<Vec<String>, String> {
     std::fs::write(file, content).unwrap();
     daemon.world().services.clear();

@@ -1,4 +1,5 @@
-//! Transcripts: each command runs as a program against a fake daemon, and its whole output is compared.
+//! Transcripts: each command runs as a program against a fake daemon, and its whole output is
+//! compared.
 
 mod backup;
 mod completion;

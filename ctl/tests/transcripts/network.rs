@@ -16,7 +16,8 @@ fn daemon() -> FakeDaemon {
     FakeDaemon::start(World::active())
 }
 
-/// A daemon with the overlay network `back`, which a service uses, the unused `old`, the ingress network and `host`.
+/// A daemon with the overlay network `back`, which a service uses, the unused `old`, the ingress
+/// network and `host`.
 fn with_networks() -> FakeDaemon {
     let daemon = daemon();
     for create in [

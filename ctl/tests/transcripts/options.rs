@@ -1,5 +1,6 @@
-//! Options and variables as people set them. Every option of `service create` and `service update` is in the tables of
-//! `src/service/spellings`; here the program itself is run with some of them, and with those of other commands.
+//! Options and variables as people set them. Every option of `service create` and `service update`
+//! is in the tables of `src/service/spellings`; here the program itself is run with some of them,
+//! and with those of other commands.
 
 use std::process::{Command, Output};
 
@@ -12,7 +13,8 @@ use skep_proto::{
 
 use crate::support::{FakeDaemon, World};
 
-/// Creates a service with these options, and gives its spec, or what the command printed if there is none.
+/// Creates a service with these options, and gives its spec, or what the command printed if there
+/// is none.
 fn created(daemon: &FakeDaemon, options: &[&str]) -> Result<ServiceSpec, String> {
     daemon.world().services.clear();
     let shown = daemon

@@ -1,4 +1,5 @@
-//! Errors when the daemon cannot be reached or is in the wrong state, and behaviour common to all commands.
+//! Errors when the daemon cannot be reached or is in the wrong state, and behaviour common to all
+//! commands.
 
 use std::{
     io::Read as _,

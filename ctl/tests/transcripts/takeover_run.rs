@@ -298,7 +298,8 @@ exit 1
     );
 }
 
-/// Pairs the daemon with the engine of m2, which says that it is a manager while the result is true.
+/// Pairs the daemon with the engine of m2, which says that it is a manager while the result is
+/// true.
 fn pair_with_engine(daemon: &FakeDaemon) -> Arc<AtomicBool> {
     let socket = daemon.socket().with_file_name("engine.sock");
     let listener = UnixListener::bind(&socket).unwrap();

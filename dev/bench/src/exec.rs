@@ -1,4 +1,5 @@
-//! `skep-bench exec`: a command in a task on a worker, through a follower, beside `docker exec` on that worker.
+//! `skep-bench exec`: a command in a task on a worker, through a follower, beside `docker exec` on
+//! that worker.
 
 use std::{
     path::{Path, PathBuf},
@@ -41,7 +42,8 @@ pub struct Exec {
 }
 
 impl Exec {
-    /// Prints the median and the range of each measurement. Fails if data is damaged, or busy sessions disturb the swarm.
+    /// Prints the median and the range of each measurement. Fails if data is damaged, or busy
+    /// sessions disturb the swarm.
     pub fn run(self) -> anyhow::Result<()> {
         let skepd = skepd_programs(self.skepd.as_slice())?.remove(0).canonicalize()?;
         let hosts = DockerHosts::start(3)?;

@@ -1,4 +1,5 @@
-//! `skep-bench lists`: the time and the memory that lists of all tasks take, in the client and on a follower.
+//! `skep-bench lists`: the time and the memory that lists of all tasks take, in the client and on a
+//! follower.
 
 use std::{
     path::{Path, PathBuf},
@@ -27,7 +28,8 @@ const MEBIBYTE: f64 = (1 << 20) as f64;
 /// Measure lists of all tasks.
 #[derive(Debug, clap::Args)]
 pub struct Lists {
-    /// The skepd to start, with skep beside it; repeat it to compare versions [default: the one beside this program]
+    /// The skepd to start, with skep beside it; repeat it to compare versions [default: the one
+    /// beside this program]
     #[arg(long, value_name = "PROGRAM")]
     skepd: Vec<PathBuf>,
     /// Tasks in the swarm

@@ -1,6 +1,8 @@
-//! `skep-bench`: load and measurement against any manager that serves SwarmKit's control interface, and against Nomad.
+//! `skep-bench`: load and measurement against any manager that serves SwarmKit's control interface,
+//! and against Nomad.
 //!
-//! Each [`Command`] has a module of its name. The clusters that it starts are stopped when it ends, even after an error.
+//! Each [`Command`] has a module of its name. The clusters that it starts are stopped when it ends,
+//! even after an error.
 
 #![forbid(unsafe_code)]
 

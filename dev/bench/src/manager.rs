@@ -48,8 +48,8 @@ pub struct Manager {
 }
 
 impl Manager {
-    /// Opens `connections` connections. `skepd` accepts plaintext and TLS on its control socket, a stock manager only
-    /// TLS, so plaintext is tried first.
+    /// Opens `connections` connections. `skepd` accepts plaintext and TLS on its control socket, a
+    /// stock manager only TLS, so plaintext is tried first.
     pub async fn open(socket: &Path, connections: usize) -> anyhow::Result<Manager> {
         let plaintext = skep_ca::connect::unix(socket);
         let open: fn(&Path) -> Channel = match hello(plaintext).await {

@@ -1,4 +1,5 @@
-//! Nomad servers, in a network namespace that has only loopback: they reach nothing else, and their ports are free.
+//! Nomad servers, in a network namespace that has only loopback: they reach nothing else, and their
+//! ports are free.
 
 use std::{
     fs::{self, File},

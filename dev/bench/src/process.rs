@@ -8,7 +8,8 @@ const TICK: Duration = Duration::from_millis(10);
 /// User and system time of a process, its threads included, since it started.
 pub fn cpu_time(pid: u32) -> io::Result<Duration> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    // The name of the program, in parentheses, may contain anything; utime and stime are fields 14 and 15.
+    // The name of the program, in parentheses, may contain anything; utime and stime are fields 14
+    // and 15.
     let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
     let ticks: Vec<u32> = fields.skip(11).take(2).filter_map(|f| f.parse().ok()).collect();
     match ticks[..] {

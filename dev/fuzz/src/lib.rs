@@ -1,4 +1,5 @@
-//! Fuzz targets for the parsers of Skep. A target panics if the parser does, or if a result breaks a stated property.
+//! Fuzz targets for the parsers of Skep. A target panics if the parser does, or if a result breaks
+//! a stated property.
 //!
 //! Seeds are made by the code that writes each format, so they cannot become outdated.
 

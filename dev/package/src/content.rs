@@ -30,7 +30,8 @@ const UNITS: [&str; 2] = ["skepd", "skep-dashboard"];
 const UNIT_PREFIX: &str = "/usr/local/bin/";
 
 impl Content {
-    /// The programs, their units and options, completions and the licence. `prefix` is `usr` or `usr/local`.
+    /// The programs, their units and options, completions and the licence. `prefix` is `usr` or
+    /// `usr/local`.
     pub fn collect(programs: &Path, workspace: &Path, prefix: &str) -> anyhow::Result<Content> {
         let deploy = workspace.join("deploy");
         let skep = programs.join("skep");

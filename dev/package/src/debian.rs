@@ -1,4 +1,5 @@
-//! A Debian package: an `ar` archive of the format's version, the control files, and the files to install.
+//! A Debian package: an `ar` archive of the format's version, the control files, and the files to
+//! install.
 
 use std::{
     fs::{self, File},

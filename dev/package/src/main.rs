@@ -1,7 +1,7 @@
 //! Builds the packages of a release: `cargo packages`.
 //!
-//! `content` says which files a package has, `needs` reads off the programs what they need from the system, and `debian` and
-//! `tarball` write the two formats. The files themselves are in `deploy/`.
+//! `content` says which files a package has, `needs` reads off the programs what they need from the
+//! system, and `debian` and `tarball` write the two formats. The files themselves are in `deploy/`.
 
 #![forbid(unsafe_code)]
 

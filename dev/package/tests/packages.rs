@@ -1,4 +1,5 @@
-//! Installs each package into a root folder that has nothing but what the package depends on, and founds a swarm there.
+//! Installs each package into a root folder that has nothing but what the package depends on, and
+//! founds a swarm there.
 
 mod support;
 

@@ -11,9 +11,11 @@ use crate::{
     world::{HostId, World, disk::Survival, network::Outages},
 };
 
-/// Fault durations in milliseconds: around the timeouts of raft, of TCP and of heartbeats, and beyond all of them.
+/// Fault durations in milliseconds: around the timeouts of raft, of TCP and of heartbeats, and
+/// beyond all of them.
 const DURATIONS: [u64; 8] = [50, 400, 1_500, 4_000, 8_000, 14_000, 25_000, 50_000];
-/// The share of a daemon's partitions that cut only its link to one other daemon. Workers must survive those.
+/// The share of a daemon's partitions that cut only its link to one other daemon. Workers must
+/// survive those.
 const MANAGER_LINK_SHARE: f64 = 0.4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -212,7 +214,8 @@ impl Faults {
         Effect::Stopped
     }
 
-    /// Gives the world the effects of the active faults, which may overlap, and starts programs as systemd would.
+    /// Gives the world the effects of the active faults, which may overlap, and starts programs as
+    /// systemd would.
     fn apply(&self, world: &mut World) {
         let mut outages = Outages::default();
         for host in 0..world.machines.len() {

@@ -1,8 +1,9 @@
 //! The whole control plane in one thread and in virtual time.
 //!
-//! The daemons and the agents are the product's, with TLS, HTTP/2 and their state folders. `world` gives them machines, a
-//! network and clocks. The `operator` uses the swarm while `faults` break the world, and the `invariants` check each
-//! step. Then the faults end, the swarm must converge, and removing all services must leave nothing behind.
+//! The daemons and the agents are the product's, with TLS, HTTP/2 and their state folders. `world`
+//! gives them machines, a network and clocks. The `operator` uses the swarm while `faults` break
+//! the world, and the `invariants` check each step. Then the faults end, the swarm must converge,
+//! and removing all services must leave nothing behind.
 
 // First, so that its macro applies to all other modules.
 #[macro_use]
@@ -24,8 +25,8 @@ pub use crate::violation::Violation;
 
 /// Timeout for forming the swarm, without faults.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout for convergence after the last fault. It covers a TCP timeout, a slow election, the longest backoff of agents,
-/// a restore, and a rolling update.
+/// Timeout for convergence after the last fault. It covers a TCP timeout, a slow election, the
+/// longest backoff of agents, a restore, and a rolling update.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Timeout for the removal of all tasks.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);

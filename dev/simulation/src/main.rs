@@ -78,11 +78,13 @@ fn main() -> anyhow::Result<ExitCode> {
     Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// A seed needs a new process: hash keys, thread-local generators and tokio's counters are set up once.
+/// A seed needs a new process: hash keys, thread-local generators and tokio's counters are set up
+/// once.
 fn run_seed(seed: u64, options: &Options) -> anyhow::Result<bool> {
     // First, because finding a free name may take random bytes.
     let folder = options.folder.as_ref().map_or_else(scratch_folder, TempDir::new_in)?;
-    // From here on, the C library's random bytes come from the seed, and its monotonic clock is tokio's.
+    // From here on, the C library's random bytes come from the seed, and its monotonic clock is
+    // tokio's.
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
     let _clocks = mad_turmoil::time::SimClocksGuard::init();
     // Paths in the timeline are relative, and so the same in each run.

@@ -9,8 +9,8 @@ use crate::{faults::FaultKind, operator::Operation};
 /// The seeds that are a multiple of this test the autoscaler.
 const AUTOSCALED_EVERY: u64 = 50;
 
-/// The size of a swarm, and the operations and faults of one history. Each seed has a random subset of them: with all of
-/// them in each history, rare combinations would hide behind frequent ones.
+/// The size of a swarm, and the operations and faults of one history. Each seed has a random subset
+/// of them: with all of them in each history, rare combinations would hide behind frequent ones.
 #[derive(Debug)]
 pub struct Plan {
     pub(crate) seed: u64,
@@ -57,7 +57,8 @@ impl Plan {
         if seed.is_multiple_of(AUTOSCALED_EVERY) { plan.autoscaled() } else { plan }
     }
 
-    /// The autoscaler's windows are minutes long. So its histories are longer, and have little else than changes of leader.
+    /// The autoscaler's windows are minutes long. So its histories are longer, and have little else
+    /// than changes of leader.
     fn autoscaled(self) -> Plan {
         Plan {
             is_autoscaled: true,
@@ -83,7 +84,8 @@ impl Plan {
         Plan { managers: 3, spare_daemons: 0, workers: 5, ..self }
     }
 
-    /// A generator for one part of the simulation, so that a change of one part leaves the choices of the others alone.
+    /// A generator for one part of the simulation, so that a change of one part leaves the choices
+    /// of the others alone.
     pub(crate) fn rng(&self, part: &str) -> StdRng {
         let mix = |seed: u64, byte| seed.wrapping_mul(257).wrapping_add(u64::from(byte));
         StdRng::seed_from_u64(part.bytes().fold(self.seed, mix))
@@ -95,7 +97,8 @@ pub(crate) fn pick<T: Copy>(rng: &mut StdRng, choices: &[T]) -> T {
     *choices.choose(rng).expect("there are choices")
 }
 
-/// A time between random events with this mean. Short ones are the most likely, so events often overlap.
+/// A time between random events with this mean. Short ones are the most likely, so events often
+/// overlap.
 pub(crate) fn interval(rng: &mut StdRng, mean: Duration) -> Duration {
     mean.mul_f64(3.0 * rng.random::<f64>().powi(2))
 }

@@ -1,4 +1,5 @@
-//! The timeline of a history: operations, faults, changes of the store and the logs of all machines, in virtual time.
+//! The timeline of a history: operations, faults, changes of the store and the logs of all
+//! machines, in virtual time.
 
 use std::{
     fmt::{self, Display, Write as _},
@@ -34,7 +35,8 @@ static TIMELINE: LazyLock<Mutex<Timeline>> = LazyLock::new(Mutex::default);
 /// Collects the log events and panics of this process.
 pub fn start(filter: Targets, is_printed: bool) -> anyhow::Result<()> {
     TIMELINE.lock().is_printed = is_printed;
-    // Spans create hash maps. That changes the keys of all later ones, and so the history would depend on the filter.
+    // Spans create hash maps. That changes the keys of all later ones, and so the history would
+    // depend on the filter.
     let events = filter_fn(|metadata| metadata.is_event());
     tracing_subscriber::registry().with(LogEvents).with(filter).with(events).try_init()?;
     let print = std::panic::take_hook();

@@ -24,7 +24,8 @@ pub struct Dashboard {
 }
 
 impl Dashboard {
-    /// Starts the program `skep` on a free port of loopback, for the daemon with this control socket.
+    /// Starts the program `skep` on a free port of loopback, for the daemon with this control
+    /// socket.
     pub fn start(skep: &Path, socket: &Path) -> io::Result<Dashboard> {
         // A shell starts background jobs with SIGINT ignored, and their children inherit that.
         let mut command = Command::new("env");
@@ -32,8 +33,9 @@ impl Dashboard {
         Dashboard::spawn(command, socket, false)
     }
 
-    /// Like [`start`](Self::start), for a browser, which must come from [`command`](Self::command). Chromium aborts its
-    /// requests when any network interface changes, so both get a network namespace wherever other tests can add one.
+    /// Like [`start`](Self::start), for a browser, which must come from [`command`](Self::command).
+    /// Chromium aborts its requests when any network interface changes, so both get a network
+    /// namespace wherever other tests can add one.
     pub fn start_for_browser(skep: &Path, socket: &Path) -> io::Result<Dashboard> {
         if !crate::network::is_available() {
             return Dashboard::start(skep, socket);
@@ -78,7 +80,8 @@ impl Dashboard {
         ask(&host, "GET /api/live", &headers, "")
     }
 
-    /// Signs in with the next link, and runs a command as a page does. Returns the JSON of the response.
+    /// Signs in with the next link, and runs a command as a page does. Returns the JSON of the
+    /// response.
     pub fn run(&mut self, words: &[&str]) -> io::Result<serde_json::Value> {
         let (host, headers) = self.sign_in()?;
         let headers = format!("{headers}Connection: close\r\n");

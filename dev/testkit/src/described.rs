@@ -1,4 +1,5 @@
-//! Represents objects as lines of `path = value`, to compare them field by field between swarms, managers or times.
+//! Represents objects as lines of `path = value`, to compare them field by field between swarms,
+//! managers or times.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -132,7 +133,8 @@ pub struct Allowed {
     pub reason: &'static str,
 }
 
-/// The differences, except for the allowed ones: each path with the value in `first` and in `second`.
+/// The differences, except for the allowed ones: each path with the value in `first` and in
+/// `second`.
 pub fn differences(first: &Described, second: &Described, allowed: &[Allowed]) -> Vec<String> {
     let paths: BTreeSet<&String> = first.0.keys().chain(second.0.keys()).collect();
     let is_allowed = |path: &str| allowed.iter().any(|allowed| path.contains(allowed.path));

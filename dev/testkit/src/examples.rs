@@ -1,7 +1,8 @@
-//! Parses examples in documents that tests run: blocks marked `console run`, and the files that they need.
+//! Parses examples in documents that tests run: blocks marked `console run`, and the files that
+//! they need.
 //!
-//! An example is a line `$ COMMAND` and its output. In the output, `…` matches any text, and a line with only `…`
-//! matches any number of lines.
+//! An example is a line `$ COMMAND` and its output. In the output, `…` matches any text, and a line
+//! with only `…` matches any number of lines.
 
 /// The examples of a page: each command with its expected output.
 pub fn examples(page: &str) -> Vec<(String, Vec<String>)> {
@@ -23,7 +24,8 @@ pub fn examples_marked(page: &str, mark: &str) -> Vec<(String, Vec<String>)> {
     found
 }
 
-/// The files of a page, blocks marked `file=NAME` behind their language: each name with its content.
+/// The files of a page, blocks marked `file=NAME` behind their language: each name with its
+/// content.
 pub fn files(page: &str) -> Vec<(String, String)> {
     let mut found: Vec<(String, String)> = Vec::new();
     let mut inside = false;

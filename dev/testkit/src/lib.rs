@@ -1,10 +1,10 @@
-//! Real peers for tests and measurements: [`skepd_process`] starts `skepd` processes on loopback, [`docker_hosts`]
-//! starts stock Docker Engines in network namespaces, [`network`] creates the namespaces and injects network faults,
-//! [`replica`] reads the objects of one manager, [`described`] compares them with those of another, and [`writers`]
-//! write continuously.
+//! Real peers for tests and measurements: [`skepd_process`] starts `skepd` processes on loopback,
+//! [`docker_hosts`] starts stock Docker Engines in network namespaces, [`network`] creates the
+//! namespaces and injects network faults, [`replica`] reads the objects of one manager,
+//! [`described`] compares them with those of another, and [`writers`] write continuously.
 //!
-//! Everything that is started here stops when its value is dropped, also after a panic; hosts stop even if this process
-//! is killed. Only processes that were started here get signals.
+//! Everything that is started here stops when its value is dropped, also after a panic; hosts stop
+//! even if this process is killed. Only processes that were started here get signals.
 
 #![forbid(unsafe_code)]
 

@@ -11,8 +11,8 @@ use crate::{
     requirements::skipped,
 };
 
-/// The folder `name` below `all`, which `install` fills if it does not exist. `None` if that fails and not all tests are
-/// required.
+/// The folder `name` below `all`, which `install` fills if it does not exist. `None` if that fails
+/// and not all tests are required.
 pub fn installed(
     all: &Path,
     name: &str,

@@ -1,7 +1,8 @@
 //! Reads the objects that one manager stores, whichever manager leads.
 //!
-//! On its control socket a manager forwards reads to the leader. On its address for other nodes it answers them itself,
-//! if the caller has a manager's certificate. This holds for stock managers and `skepd`.
+//! On its control socket a manager forwards reads to the leader. On its address for other nodes it
+//! answers them itself, if the caller has a manager's certificate. This holds for stock managers
+//! and `skepd`.
 
 use std::{path::Path, time::Duration};
 
@@ -27,11 +28,13 @@ const CALL_LIMIT: Duration = Duration::from_secs(60);
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(90);
 /// Maximum number of printed differences.
 const SHOWN_MAX: usize = 20;
-/// Fields that change without a write or with every write, and address pools, for which some managers show the default.
+/// Fields that change without a write or with every write, and address pools, for which some
+/// managers show the default.
 const CHANGING_FIELDS: &[&str] =
     &["meta", "timestamp", "applied_at", "manager_status", "default_address_pool"];
 
-/// The certificate and key in a state folder: that of `skepd`, or `swarm` in the folder of an engine.
+/// The certificate and key in a state folder: that of `skepd`, or `swarm` in the folder of an
+/// engine.
 ///
 /// # Panics
 /// If they are missing or encrypted.
@@ -45,7 +48,8 @@ pub fn identity(state: &Path) -> SecurityConfig {
     SecurityConfig::new(root, key_file.credentials(), clock).unwrap()
 }
 
-/// A client for the manager at `addr` that reads its own replica. `identity` can be that of any manager of the swarm.
+/// A client for the manager at `addr` that reads its own replica. `identity` can be that of any
+/// manager of the swarm.
 pub async fn control(
     identity: &SecurityConfig,
     addr: &str,
@@ -55,7 +59,8 @@ pub async fn control(
     Ok(ControlClient::new(channel).max_decoding_message_size(usize::MAX))
 }
 
-/// All objects, field by field, without empty fields, versions and times. The managers remove secrets and keys.
+/// All objects, field by field, without empty fields, versions and times. The managers remove
+/// secrets and keys.
 pub async fn objects(control: &ControlClient<Channel>) -> Result<Described, Status> {
     let mut control = control.clone();
     let mut described = Described::default();

@@ -20,8 +20,8 @@ pub fn missing_programs(what: &str, programs: &[&str]) -> Option<String> {
     (!absent.is_empty()).then(|| format!("skipped: {what} need {}", absent.join(", ")))
 }
 
-/// Whether to skip a test because something is missing; prints the test and the reason. Panics instead if `SKEP_TEST_REQUIRE_ALL` is
-/// set, so that no test is skipped where all should run.
+/// Whether to skip a test because something is missing; prints the test and the reason. Panics
+/// instead if `SKEP_TEST_REQUIRE_ALL` is set, so that no test is skipped where all should run.
 pub fn skipped(missing: Option<String>) -> bool {
     let Some(skipped) = missing else { return false };
     assert!(std::env::var_os("SKEP_TEST_REQUIRE_ALL").is_none(), "{skipped}");

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(25);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
 
-/// The delay before the next check. It grows with the time waited, because checks take CPU time from other tests.
+/// The delay before the next check. It grows with the time waited, because checks take CPU time
+/// from other tests.
 fn poll_interval(started: Instant) -> Duration {
     (started.elapsed() / 8).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)
 }
@@ -22,7 +23,8 @@ pub struct NotInTime {
     pub last: String,
 }
 
-/// Repeats `probe` until it succeeds. Its error describes the current state, and is used for the message. Safe to drop.
+/// Repeats `probe` until it succeeds. Its error describes the current state, and is used for the
+/// message. Safe to drop.
 pub async fn until<T, E: std::fmt::Display>(
     what: &str,
     limit: Duration,

@@ -1,4 +1,5 @@
-//! HTTP requests to one registry or mirror, and to the token services and redirect targets that it names.
+//! HTTP requests to one registry or mirror, and to the token services and redirect targets that it
+//! names.
 
 use std::{error::Error, net::IpAddr, sync::Arc};
 
@@ -47,8 +48,9 @@ impl Trust {
 }
 
 impl Client {
-    /// Makes a client for `registry` (`HOST[:PORT]`) at `url`. As in Docker, a registry on loopback is insecure and bypasses
-    /// proxies, and the certificate of an insecure registry is not verified.
+    /// Makes a client for `registry` (`HOST[:PORT]`) at `url`. As in Docker, a registry on loopback
+    /// is insecure and bypasses proxies, and the certificate of an insecure registry is not
+    /// verified.
     pub async fn new(
         settings: &Arc<Settings>,
         registry: &str,
@@ -90,9 +92,11 @@ impl Client {
         self.trust.allows_http
     }
 
-    /// Sends a request, and follows the redirects of a GET. The `Authorization` header is dropped when they leave the origin.
+    /// Sends a request, and follows the redirects of a GET. The `Authorization` header is dropped
+    /// when they leave the origin.
     ///
-    /// reqwest's own policy would send the header again at a second redirect within the other origin.
+    /// reqwest's own policy would send the header again at a second redirect within the other
+    /// origin.
     pub async fn send(&self, request: Request<Bytes>) -> Result<Response, RegistryError> {
         let (mut head, body) = request.into_parts();
         let mut url =

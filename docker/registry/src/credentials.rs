@@ -53,7 +53,8 @@ impl Credentials {
         (!is_empty).then_some(read)
     }
 
-    /// Whether the credentials are for the image's registry. Some clients leave the server address empty.
+    /// Whether the credentials are for the image's registry. Some clients leave the server address
+    /// empty.
     pub fn are_for(&self, image: &ImageReference) -> bool {
         let host = |address: &str| {
             let address = address.split_once("://").map_or(address, |(_, rest)| rest);

@@ -1,7 +1,7 @@
 //! DNS lookups that do not delay the exit of the program.
 //!
-//! The system's resolver cannot be cancelled, and takes long without a name server. A runtime waits for its blocking tasks
-//! when it stops, so each lookup gets a detached thread.
+//! The system's resolver cannot be cancelled, and takes long without a name server. A runtime waits
+//! for its blocking tasks when it stops, so each lookup gets a detached thread.
 
 use std::{
     io,

@@ -1,10 +1,10 @@
 //! A client for registries: looks up the digest of an image and its platforms.
 //!
-//! It reaches registries as the Docker Engine of this machine does: with its mirrors, insecure registries, proxies and
-//! certificates. Users wait for a lookup, so it has one short timeout.
+//! It reaches registries as the Docker Engine of this machine does: with its mirrors, insecure
+//! registries, proxies and certificates. Users wait for a lookup, so it has one short timeout.
 //!
-//! Credentials go only to the registry that the image names and to that registry's token service. Mirrors and the targets
-//! of redirects do not get them.
+//! Credentials go only to the registry that the image names and to that registry's token service.
+//! Mirrors and the targets of redirects do not get them.
 
 #![forbid(unsafe_code)]
 
@@ -76,7 +76,8 @@ impl Registry {
         }
     }
 
-    /// Looks up an image of this registry. Credentials for another registry are ignored. Cancel safe.
+    /// Looks up an image of this registry. Credentials for another registry are ignored. Cancel
+    /// safe.
     pub async fn inspect(
         &self,
         image: &ImageReference<'_>,
@@ -85,7 +86,8 @@ impl Registry {
         let credentials = credentials.filter(|credentials| credentials.are_for(image));
         let lookup = async {
             let endpoints = self.endpoints.get_or_try_init(|| self.endpoints()).await?;
-            // Mirrors share half of the time, so that a silent one leaves time for the others and for the registry.
+            // Mirrors share half of the time, so that a silent one leaves time for the others and
+            // for the registry.
             let mirror_timeout = self.timeout.div_f64(2.0 * endpoints.mirrors.len().max(1) as f64);
             for Mirror { url, client } in &endpoints.mirrors {
                 let lookup = Repository::new(client, url, image, None).inspect();
@@ -122,7 +124,8 @@ impl Registry {
 }
 
 impl Endpoints {
-    /// Asks the registry itself. As in Docker, an insecure registry is tried with TLS first, and then without.
+    /// Asks the registry itself. As in Docker, an insecure registry is tried with TLS first, and
+    /// then without.
     async fn inspect(
         &self,
         image: &ImageReference<'_>,

@@ -58,7 +58,8 @@ impl Distribution {
     }
 }
 
-/// The parts of a manifest that are needed here: of one image, or of a list of images for several platforms.
+/// The parts of a manifest that are needed here: of one image, or of a list of images for several
+/// platforms.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Manifest {
@@ -95,7 +96,8 @@ impl Manifest {
         self.config.as_ref().map(|config| config.digest.as_str())
     }
 
-    /// Returns the platforms of a list. As in Docker, an entry without one gives an empty platform, which matches any node.
+    /// Returns the platforms of a list. As in Docker, an entry without one gives an empty platform,
+    /// which matches any node.
     pub fn platforms(self) -> Vec<Platform> {
         self.manifests.into_iter().map(|part| part.platform.unwrap_or_default()).collect()
     }

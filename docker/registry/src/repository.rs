@@ -1,4 +1,5 @@
-//! Reads the manifest of an image from one registry or mirror, and answers its authentication challenges.
+//! Reads the manifest of an image from one registry or mirror, and answers its authentication
+//! challenges.
 
 use bytes::Bytes;
 use http::{
@@ -65,7 +66,8 @@ impl<'a> Repository<'a> {
             None => manifest.platforms(),
             // Docker reports no platform for a single image in OCI format.
             Some(_) if kind == manifest::OCI_IMAGE => Vec::new(),
-            // The image is usable even if its configuration, which has the platform, cannot be read.
+            // The image is usable even if its configuration, which has the platform, cannot be
+            // read.
             Some(config) => match self.get(&format!("blobs/{config}")).await {
                 Ok(blob) if digest_of(config, &blob.body).as_deref() == Some(config) => {
                     manifest::platform_of_config(&blob.body)
@@ -87,7 +89,8 @@ impl<'a> Repository<'a> {
         else {
             return response.checked();
         };
-        // The target of a redirect gets an anonymous token: the credentials are only for the registry.
+        // The target of a redirect gets an anonymous token: the credentials are only for the
+        // registry.
         let is_registry = response.url.origin() == self.registry.origin();
         let credentials = self.credentials.filter(|_| is_registry);
         let Some(authorization) = self.authorize(&response.url, &challenge, credentials).await?
@@ -113,7 +116,8 @@ impl<'a> Repository<'a> {
         self.client.send(request.body(Bytes::new()).map_err(invalid)?).await
     }
 
-    /// Returns the `Authorization` header for a challenge from `url`: the credentials, or a token from the token service.
+    /// Returns the `Authorization` header for a challenge from `url`: the credentials, or a token
+    /// from the token service.
     async fn authorize(
         &self,
         url: &Url,

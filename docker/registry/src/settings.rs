@@ -1,4 +1,5 @@
-//! How the Docker Engine of this machine reaches registries: its `daemon.json`, and its folder `certs.d`.
+//! How the Docker Engine of this machine reaches registries: its `daemon.json`, and its folder
+//! `certs.d`.
 
 use std::{
     fs, io,
@@ -69,7 +70,8 @@ pub struct Certificates {
 }
 
 impl Settings {
-    /// Reads `daemon.json`. A file that is missing, or that only root may read, gives the defaults. Blocks.
+    /// Reads `daemon.json`. A file that is missing, or that only root may read, gives the defaults.
+    /// Blocks.
     pub fn read(folder: &Path) -> Result<Settings, SettingsError> {
         let path = folder.join("daemon.json");
         let file = match fs::read(&path) {
@@ -104,7 +106,8 @@ impl Settings {
         addrs.iter().any(|addr| subnets.iter().any(|subnet| subnet.contains(&addr.ip())))
     }
 
-    /// Returns the proxies. As in the engine, a value in `daemon.json` overrides its environment variable.
+    /// Returns the proxies. As in the engine, a value in `daemon.json` overrides its environment
+    /// variable.
     pub fn proxies(&self) -> Result<Vec<Proxy>, SettingsError> {
         let Proxies { http_proxy, https_proxy, no_proxy } =
             self.file.proxies.clone().unwrap_or_default();
@@ -123,8 +126,8 @@ impl Settings {
             .collect()
     }
 
-    /// Reads the CAs of this machine, and from `certs.d/REGISTRY` further CAs (`*.crt`) and the first client certificate
-    /// (`NAME.cert` with `NAME.key`). Blocks.
+    /// Reads the CAs of this machine, and from `certs.d/REGISTRY` further CAs (`*.crt`) and the
+    /// first client certificate (`NAME.cert` with `NAME.key`). Blocks.
     pub fn certificates(&self, registry: &str) -> Result<Certificates, SettingsError> {
         let folder = self.folder.join("certs.d").join(registry);
         let mut files: Vec<PathBuf> = match fs::read_dir(&folder) {

@@ -1,4 +1,5 @@
-//! Requests for the container of a task, on whichever node it runs. The paired engine answers for its own containers.
+//! Requests for the container of a task, on whichever node it runs. The paired engine answers for
+//! its own containers.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -39,14 +40,15 @@ use super::{
 };
 use crate::json;
 
-/// Between the task and the engine's ID in the ID of an exec. So any manager finds the exec, and none keeps a table.
+/// Between the task and the engine's ID in the ID of an exec. So any manager finds the exec, and
+/// none keeps a table.
 const EXEC_ID_SEPARATOR: char = '-';
 
 /// Broken execs that are remembered; the oldest is forgotten first.
 const BROKEN_EXECS_MAX: usize = 1024;
 
-/// Execs whose output broke off, with the reason. A client sees only an end, and would take the missing exit code of a running
-/// command for 0. So the inspection that follows fails.
+/// Execs whose output broke off, with the reason. A client sees only an end, and would take the
+/// missing exit code of a running command for 0. So the inspection that follows fails.
 #[derive(Clone, Default)]
 pub(super) struct BrokenExecs(Arc<Mutex<VecDeque<(String, String)>>>);
 
@@ -118,8 +120,8 @@ async fn route(
     }
 }
 
-/// Answers what matches no route. A container that runs on another node is not reported as missing: `docker rm --force` would take that
-/// for success.
+/// Answers what matches no route. A container that runs on another node is not reported as missing:
+/// `docker rm --force` would take that for success.
 pub(super) async fn fallback(
     context: State<Arc<Context>>,
     request: Request,

@@ -1,5 +1,6 @@
-//! `/distribution/{name}/json`: the digest of an image and its platforms, which clients write into the services that they
-//! create. For clients that are too old to ask, the server writes the digest.
+//! `/distribution/{name}/json`: the digest of an image and its platforms, which clients write into
+//! the services that they create. For clients that are too old to ask, the server writes the
+//! digest.
 
 use std::sync::Arc;
 
@@ -21,7 +22,8 @@ pub fn routes() -> Router<Arc<Context>> {
     Router::new().route("/distribution/{*name}", get(inspect))
 }
 
-/// Forwards the lookup to the paired engine, if there is one: its command line may name a proxy or a mirror.
+/// Forwards the lookup to the paired engine, if there is one: its command line may name a proxy or
+/// a mirror.
 async fn inspect(
     State(context): State<Arc<Context>>,
     Path(name): Path<String>,

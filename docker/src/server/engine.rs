@@ -1,7 +1,7 @@
 //! Paired mode: the Docker Engine of this machine answers everything that is not about the swarm.
 //!
-//! Requests and responses are forwarded unchanged, including their streams and the hijacked connections of
-//! `docker exec` and `docker attach`.
+//! Requests and responses are forwarded unchanged, including their streams and the hijacked
+//! connections of `docker exec` and `docker attach`.
 
 use std::{
     path::{Path, PathBuf},
@@ -130,7 +130,8 @@ impl Engine {
         Some(response.into_parts().0.headers)
     }
 
-    /// The version closest to `asked` that the engine accepts. It is not cached, because the engine may be upgraded.
+    /// The version closest to `asked` that the engine accepts. It is not cached, because the engine
+    /// may be upgraded.
     async fn nearest_version(&self, asked: ApiVersion) -> Option<ApiVersion> {
         let (ping, _) = self.send(get(&format!("/v{asked}/_ping"))).await.ok()?.into_parts();
         match ApiVersion::in_headers(&ping.headers) {
@@ -163,7 +164,8 @@ impl Engine {
     }
 }
 
-/// Sends one request. BuildKit's gRPC needs HTTP/2; everything else uses HTTP/1.1, which every engine has.
+/// Sends one request. BuildKit's gRPC needs HTTP/2; everything else uses HTTP/1.1, which every
+/// engine has.
 async fn exchange(stream: UnixStream, mut request: Request) -> hyper::Result<Response> {
     let content_type = request.headers().get(CONTENT_TYPE);
     let is_grpc = content_type.is_some_and(|name| name.as_bytes().starts_with(b"application/grpc"));
@@ -200,7 +202,8 @@ pub struct RequestedVersion(pub ApiVersion);
 #[deprecated(note = "renamed to `RequestedVersion`")]
 pub use RequestedVersion as Asked;
 
-/// Makes a request ask for an API version such as `1.41`, or the nearest that the engine has. Other text has no effect.
+/// Makes a request ask for an API version such as `1.41`, or the nearest that the engine has. Other
+/// text has no effect.
 pub fn set_version(request: &mut Request, version: &str) {
     if let Some(version) = ApiVersion::reported(version) {
         request.extensions_mut().insert(RequestedVersion(version));

@@ -52,7 +52,8 @@ impl ApiError {
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 
-    /// An error of the daemon itself. The stock engine has no gRPC in between, so the text stands alone.
+    /// An error of the daemon itself. The stock engine has no gRPC in between, so the text stands
+    /// alone.
     pub fn of_daemon(status: Status) -> ApiError {
         ApiError::new(http_status(status.code()), status.message())
     }

@@ -5,7 +5,8 @@ use http::{HeaderName, HeaderValue, header::SERVER};
 
 use super::version::{ApiVersion, NEWEST};
 
-/// Adds the missing headers. An engine's response keeps its own, except for an API version that this server rejects.
+/// Adds the missing headers. An engine's response keeps its own, except for an API version that
+/// this server rejects.
 pub fn add(response: &mut Response) {
     if ApiVersion::in_headers(response.headers()).is_none_or(|version| version > NEWEST) {
         response.headers_mut().remove("api-version");

@@ -63,7 +63,8 @@ pub async fn info(State(context): State<Arc<Context>>) -> Result<Response, ApiEr
     Ok(Json(info).into_response())
 }
 
-/// Warnings about networks that are nearly full. There are none if the leader cannot be asked, or is a stock manager.
+/// Warnings about networks that are nearly full. There are none if the leader cannot be asked, or
+/// is a stock manager.
 async fn full_networks(backend: &Backend) -> Vec<String> {
     let mut request = Request::new(NetworkShortagesRequest {});
     request.set_timeout(WARNINGS_TIMEOUT);

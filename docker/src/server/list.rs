@@ -19,13 +19,15 @@ use tokio::{
 use super::{error::ApiError, reply::Json};
 use crate::backend::{ANSWER_TIME_MAX, FirstPage, Paged, Pages};
 
-/// The longest list that is serialized on an async thread. Thousands of objects would delay the heartbeats of workers.
+/// The longest list that is serialized on an async thread. Thousands of objects would delay the
+/// heartbeats of workers.
 const SHORT_LIST_MAX: usize = 200;
 
 /// Like Go's JSON, a list ends with a newline.
 const END: &[u8] = b"]\n";
 
-/// Maximum number of concurrent lists of all tasks that are not made in pages. Each needs kilobytes per task.
+/// Maximum number of concurrent lists of all tasks that are not made in pages. Each needs kilobytes
+/// per task.
 const PERMITS: usize = 2;
 
 /// Limits the number of concurrent lists of all tasks.
@@ -92,8 +94,8 @@ impl Array {
     }
 }
 
-/// Responds with a list whose later pages are made as the client reads them. After an error it has no end, so no client takes it
-/// for complete.
+/// Responds with a list whose later pages are made as the client reads them. After an error it has
+/// no end, so no client takes it for complete.
 pub async fn paged<T: Paged>(
     FirstPage { objects, rest }: FirstPage<T>,
     mut writer: impl PageWriter<T>,
@@ -133,8 +135,8 @@ fn not_written(error: impl Display) -> ApiError {
     ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot write the list: {error}"))
 }
 
-/// A list as JSON. Each value is made when it is written, because thousands of them would take more memory than their
-/// text.
+/// A list as JSON. Each value is made when it is written, because thousands of them would take more
+/// memory than their text.
 pub fn json<T: Serialize>(values: impl Iterator<Item = T>) -> Response {
     struct List<I>(Cell<Option<I>>);
     impl<I: Iterator<Item: Serialize>> Serialize for List<I> {

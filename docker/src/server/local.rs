@@ -1,5 +1,6 @@
-//! Containers, images and volumes, which belong to one engine. Without an engine, lists are empty and nothing is found, so
-//! that dashboards and `docker inspect` keep working. Other requests fail with an error that says what to do.
+//! Containers, images and volumes, which belong to one engine. Without an engine, lists are empty
+//! and nothing is found, so that dashboards and `docker inspect` keep working. Other requests fail
+//! with an error that says what to do.
 
 use std::sync::Arc;
 

@@ -116,7 +116,8 @@ fn logs(
     Ok(response)
 }
 
-/// The protocol counts from the end with negative numbers: -1 is no line, -2 is the last line, and 0 is all lines.
+/// The protocol counts from the end with negative numbers: -1 is no line, -2 is the last line, and
+/// 0 is all lines.
 fn tail(text: &str) -> i64 {
     match text.parse::<i64>() {
         Ok(count) if count >= 0 => -count - 1,

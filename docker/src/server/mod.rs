@@ -1,8 +1,9 @@
 //! The HTTP server: Docker's Engine API, answered by the services of a manager.
 //!
-//! A request passes `path` and `version`, which takes the API version off the path, the `guard`, and the router below. Handlers ask the
-//! manager behind the `Context`, and answer with shapes or an `error::ApiError`. What is not about the swarm goes to
-//! `local`, and from there to the `engine` of this machine if there is one.
+//! A request passes `path` and `version`, which takes the API version off the path, the `guard`,
+//! and the router below. Handlers ask the manager behind the `Context`, and answer with shapes or
+//! an `error::ApiError`. What is not about the swarm goes to `local`, and from there to the
+//! `engine` of this machine if there is one.
 
 mod body;
 mod connection;
@@ -85,7 +86,8 @@ pub struct Server {
 }
 
 impl Server {
-    /// Answers with the services of `backend`, and with the engine behind a socket where the swarm is not concerned.
+    /// Answers with the services of `backend`, and with the engine behind a socket where the swarm
+    /// is not concerned.
     pub fn new(backend: Backend, engine: Option<&Path>) -> Server {
         let engine = engine.map(Engine::new);
         Server::of(Context {

@@ -37,8 +37,9 @@ pub async fn owner(asked: &NetworkCreate<'_>, engine: Option<&Engine>) -> Result
     Ok(if asked.scope == "swarm" { with_swarm_scope } else { Owner::Engine })
 }
 
-/// No endpoint reports the scope of a driver. But engines refuse a local ingress network with every driver, and the reason
-/// differs: a global driver cannot be downgraded, and a local one cannot do ingress.
+/// No endpoint reports the scope of a driver. But engines refuse a local ingress network with every
+/// driver, and the reason differs: a global driver cannot be downgraded, and a local one cannot do
+/// ingress.
 async fn is_local_plugin(engine: &Engine, asked: &NetworkCreate<'_>) -> Result<bool, ApiError> {
     let probe =
         json!({ "Name": asked.name, "Driver": asked.driver, "Scope": "local", "Ingress": true });

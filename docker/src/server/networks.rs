@@ -1,7 +1,7 @@
 //! `/networks`: those of the swarm, and in paired mode those of the engine too.
 //!
-//! As in the stock engine, a network that both know is inspected in the engine, which knows its containers and peers, and
-//! is listed from the swarm.
+//! As in the stock engine, a network that both know is inspected in the engine, which knows its
+//! containers and peers, and is listed from the swarm.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -48,7 +48,8 @@ pub fn routes() -> Router<Arc<Context>> {
         .route("/networks/{id}", get(inspect).delete(remove))
 }
 
-/// The swarm, for lookups. Local work includes such lookups, so with an engine they do not wait for a quorum.
+/// The swarm, for lookups. Local work includes such lookups, so with an engine they do not wait for
+/// a quorum.
 async fn lookup(context: &Context) -> Result<Swarm, ApiError> {
     let swarm = context.swarm().await?;
     Ok(match context.engine {
@@ -147,7 +148,8 @@ async fn create(
         asked.labels.to_mut().insert(LOCAL_PLUGIN_LABEL.to_owned(), String::new());
     }
     let mut swarm = context.swarm().await?;
-    // Only the manager knows which swarm networks exist: the engine may still have one that was removed.
+    // Only the manager knows which swarm networks exist: the engine may still have one that was
+    // removed.
     let is_taken = |network: Value| network["Name"] == *asked.name && network["Scope"] == "local";
     if let Some(engine) = &context.engine
         && named(engine, &asked.name).await.is_some_and(is_taken)

@@ -1,5 +1,6 @@
-//! Normalizes paths as the stock engine does: `%2F` separates like `/`, and a path with empty segments or dots is redirected
-//! to its canonical form. This happens when a client appends `/info` to an address that ends with a slash.
+//! Normalizes paths as the stock engine does: `%2F` separates like `/`, and a path with empty
+//! segments or dots is redirected to its canonical form. This happens when a client appends `/info`
+//! to an address that ends with a slash.
 
 use axum::extract::Request;
 use http::{

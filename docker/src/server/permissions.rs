@@ -1,11 +1,13 @@
-//! The permission that each route needs. The calls that its handler makes are checked too, and decide about stacks.
+//! The permission that each route needs. The calls that its handler makes are checked too, and
+//! decide about stacks.
 
 use http::Method;
 use skep_proto::roles::Permission::{
     self, Administer, Deploy, Discover, Exec, Logs, Operate, View,
 };
 
-/// Method, path and permission of each route. Everything else belongs to the engine, and needs an administrator.
+/// Method, path and permission of each route. Everything else belongs to the engine, and needs an
+/// administrator.
 pub const ROUTES: &[(&str, &str, Permission)] = &[
     ("GET", "/_ping", Discover),
     ("HEAD", "/_ping", Discover),

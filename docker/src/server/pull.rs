@@ -16,8 +16,8 @@ pub fn options(headers: &HeaderMap) -> Option<PullOptions> {
     (!auth.is_empty()).then(|| PullOptions { registry_auth: auth.to_owned() })
 }
 
-/// Returns the credentials of the current or the previous spec, as the update requests. The API never returns them, so a
-/// client cannot send them back.
+/// Returns the credentials of the current or the previous spec, as the update requests. The API
+/// never returns them, so a client cannot send them back.
 pub fn kept_options(service: &Service, from: &str) -> Result<Option<PullOptions>, ApiError> {
     let spec = match from {
         "" | "spec" => service.spec.as_ref(),
@@ -33,7 +33,8 @@ pub fn kept_options(service: &Service, from: &str) -> Result<Option<PullOptions>
     }
 }
 
-/// Sets the credentials of a task, and for old clients the digest of its image. Returns a warning if the lookup fails.
+/// Sets the credentials of a task, and for old clients the digest of its image. Returns a warning
+/// if the lookup fails.
 pub async fn prepare(
     context: &Context,
     version: ApiVersion,

@@ -1,7 +1,8 @@
 //! Buffers events for slow clients.
 //!
-//! A formatted event is small, but in the manager's memory it holds an object before and after a change. So events are
-//! formatted as they arrive, and queued. A client that stalls while the queue is full is disconnected.
+//! A formatted event is small, but in the manager's memory it holds an object before and after a
+//! change. So events are formatted as they arrive, and queued. A client that stalls while the queue
+//! is full is disconnected.
 
 use std::{pin::pin, time::Duration};
 

@@ -6,7 +6,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Server, connection};
 
-/// Serves Docker's Engine API to the connections of a listener until `shutdown`, and lets requests in progress end.
+/// Serves Docker's Engine API to the connections of a listener until `shutdown`, and lets requests
+/// in progress end.
 pub async fn serve(server: Server, listener: impl Listener, shutdown: CancellationToken) {
     serve_per_connection(|_| server.clone(), listener, shutdown).await;
 }

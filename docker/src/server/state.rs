@@ -23,7 +23,8 @@ pub fn is_manager(status: &GetStatusResponse) -> bool {
     status.state() == DaemonState::Active && status.role == "swarm-manager"
 }
 
-/// The cluster's objects, if this node is a manager; else the stock engine's text for the state that it is in.
+/// The cluster's objects, if this node is a manager; else the stock engine's text for the state
+/// that it is in.
 pub async fn swarm(backend: &Backend) -> Result<Swarm, ApiError> {
     if let Some(swarm) = backend.leading() {
         return Ok(swarm);

@@ -1,5 +1,5 @@
-//! Lets the engine answer for its own swarm when the daemon cannot: before a takeover, and during and after an undo. Clients
-//! of this socket then work as they do with the engine's.
+//! Lets the engine answer for its own swarm when the daemon cannot: before a takeover, and during
+//! and after an undo. Clients of this socket then work as they do with the engine's.
 
 use axum::{
     Router,
@@ -26,7 +26,8 @@ pub(super) async fn route(context: &Context, own: Router, request: Request) -> R
     let is_read = head.method == Method::GET && is_about_swarm(head.uri.path());
     let retry = context.engine.as_ref().filter(|_| is_read).map(|engine| (engine, head.clone()));
     let Ok(response) = own.oneshot(Request::from_parts(head, body)).await;
-    // An undo stops the manager while reads are in flight, and Traefik drops a service whose tasks it cannot list.
+    // An undo stops the manager while reads are in flight, and Traefik drops a service whose tasks
+    // it cannot list.
     let has_failed =
         response.status().is_server_error() || response.status() == StatusCode::BAD_REQUEST;
     match retry {
@@ -37,7 +38,8 @@ pub(super) async fn route(context: &Context, own: Router, request: Request) -> R
     }
 }
 
-/// Closes the connection after the response, so that a container continues with the engine's socket once it has that.
+/// Closes the connection after the response, so that a container continues with the engine's socket
+/// once it has that.
 async fn pass(engine: &Engine, request: Request) -> Response {
     let mut response = engine.pass(request).await.into_response();
     response.headers_mut().entry(CONNECTION).or_insert(HeaderValue::from_static("close"));

@@ -97,7 +97,8 @@ async fn init(
     Ok(Json(node_id).into_response())
 }
 
-/// Waits for the node's first report, which changes its version. Otherwise a client's next update would be out of sequence.
+/// Waits for the node's first report, which changes its version. Otherwise a client's next update
+/// would be out of sequence.
 async fn wait_until_ready(swarm: &mut Swarm, node_id: &str) {
     loop {
         let request = GetNodeRequest { node_id: node_id.to_owned() };

@@ -51,7 +51,8 @@ pub async fn list(
     Ok(found)
 }
 
-/// Matches any of these regular expressions, or everything if there are none. Invalid ones match nothing.
+/// Matches any of these regular expressions, or everything if there are none. Invalid ones match
+/// nothing.
 fn matcher(patterns: Vec<String>) -> impl Fn(&str) -> bool {
     let compile =
         |pattern: &String| RegexBuilder::new(pattern).size_limit(REGEX_BYTES_MAX).build().ok();
@@ -59,8 +60,9 @@ fn matcher(patterns: Vec<String>) -> impl Fn(&str) -> bool {
     move |text| patterns.is_empty() || compiled.iter().any(|regex| regex.is_match(text))
 }
 
-/// Whether the filters `type` and `dangling` leave networks of the swarm. As in the stock engine, all of them are `custom`
-/// and count as unused, because managers do not say which containers are on them.
+/// Whether the filters `type` and `dangling` leave networks of the swarm. As in the stock engine,
+/// all of them are `custom` and count as unused, because managers do not say which containers are
+/// on them.
 fn is_wanted(filters: &Filters) -> Result<bool, ApiError> {
     let types = filters.values("type");
     if let Some(other) = types.iter().find(|kind| !matches!(kind.as_str(), "builtin" | "custom")) {
@@ -173,7 +175,8 @@ pub async fn take_ids(swarm: &mut Swarm, spec: &mut ServiceSpec<'_>) -> Result<(
     Ok(())
 }
 
-/// Whether it is a placeholder for a network that every engine has, so that services can refer to it.
+/// Whether it is a placeholder for a network that every engine has, so that services can refer to
+/// it.
 fn is_placeholder(network: &swarmkit::Network) -> bool {
     let annotations = network.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
     annotations.is_some_and(|a| a.labels.contains_key(PREDEFINED_LABEL))

@@ -11,9 +11,10 @@
 //! | `http` | the HTTP API |
 //! | `options`, `run` | the process: start, serve, stop |
 //!
-//! A write passes down this table and back: `http` parses it, `member` finds the leader, `store` assigns a ticket and
-//! proposes it, raft commits it, `machine` applies it to `state`, and `store` answers by its ticket. A read waits for a
-//! read barrier and then uses `state`. docs/kv.md is the user's guide.
+//! A write passes down this table and back: `http` parses it, `member` finds the leader, `store`
+//! assigns a ticket and proposes it, raft commits it, `machine` applies it to `state`, and `store`
+//! answers by its ticket. A read waits for a read barrier and then uses `state`. docs/kv.md is the
+//! user's guide.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

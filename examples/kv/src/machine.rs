@@ -30,7 +30,8 @@ impl StateMachine for Machine {
     fn apply(&mut self, entries: Vec<Committed>) -> Result<(), ApplyError> {
         self.store.apply(|state, outcomes, changes| {
             for entry in entries {
-                // Each member validates commands before it proposes them, so an invalid one is damaged.
+                // Each member validates commands before it proposes them, so an invalid one is
+                // damaged.
                 let command = Command::decode(entry.data).map_err(ApplyError::new)?;
                 let (outcome, change) = state.apply(entry.index, &command);
                 outcomes.extend(entry.ticket.map(|ticket| (ticket, outcome)));

@@ -23,8 +23,8 @@ fn main() -> ExitCode {
         .with_writer(std::io::stderr)
         .init();
     let runtime = match options.serve.as_ref().map_or(1, |serve| serve.threads) {
-        // Without other threads, requests are not handed over between threads, which is much of the cost of a small
-        // request.
+        // Without other threads, requests are not handed over between threads, which is much of the
+        // cost of a small request.
         1 => Builder::new_current_thread().enable_all().build(),
         threads => Builder::new_multi_thread().worker_threads(threads).enable_all().build(),
     };

@@ -1,5 +1,5 @@
-//! A member as its clients see it: writes go to the leader, reads wait for a read barrier, and both are retried during
-//! a leader change.
+//! A member as its clients see it: writes go to the leader, reads wait for a read barrier, and both
+//! are retried during a leader change.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -77,7 +77,8 @@ impl Member {
         group.ok_or_else(|| RequestError::NotDone("this node is not a member yet".to_owned()))
     }
 
-    /// Executes a command on the leader. If the future is dropped, the command may still be executed.
+    /// Executes a command on the leader. If the future is dropped, the command may still be
+    /// executed.
     pub async fn write(&self, command: Command) -> Result<Outcome, RequestError> {
         command.check()?;
         let bytes = Bytes::from(command.encode_to_vec());

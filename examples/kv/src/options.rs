@@ -56,11 +56,12 @@ pub struct ServeOptions {
     /// Folder for the files of this member
     #[arg(long)]
     pub dir: PathBuf,
-    /// Folder with the certificate of this member. Without it, members use plaintext on loopback addresses only
+    /// Folder with the certificate of this member. Without it, members use plaintext on loopback
+    /// addresses only
     #[arg(long)]
     pub tls: Option<PathBuf>,
-    /// Threads for requests, besides the one that writes the log. One needs the least CPU and handles tens of thousands
-    /// of requests per second
+    /// Threads for requests, besides the one that writes the log. One needs the least CPU and
+    /// handles tens of thousands of requests per second
     #[arg(long, default_value = "1", value_parser = parse_threads)]
     pub threads: usize,
     /// Log filter, as in RUST_LOG

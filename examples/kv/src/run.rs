@@ -1,5 +1,5 @@
-//! The process of a member. It first checks everything that can fail early, then joins its group and serves until it is
-//! stopped.
+//! The process of a member. It first checks everything that can fail early, then joins its group
+//! and serves until it is stopped.
 
 use std::{process::ExitCode, sync::Arc};
 
@@ -150,8 +150,8 @@ async fn serve_clients(listener: TcpListener, member: Member, mut stop: watch::R
     }
 }
 
-/// Allows the founding members to join. The first member stores the list in a single entry, so that any later leader
-/// has it. After that, only users change it.
+/// Allows the founding members to join. The first member stores the list in a single entry, so that
+/// any later leader has it. After that, only users change it.
 async fn admit_founders(member: Member, peers: Peers) {
     let Ok(group) = member.group() else { return };
     let mut status = group.node().watch_status();

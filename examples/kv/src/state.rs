@@ -1,4 +1,5 @@
-//! The replicated state: keys, values, and the nodes that may join. A pure function of the log, equal on every replica.
+//! The replicated state: keys, values, and the nodes that may join. A pure function of the log,
+//! equal on every replica.
 
 use bytes::Bytes;
 use imbl::OrdMap;

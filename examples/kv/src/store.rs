@@ -1,7 +1,7 @@
 //! The store on a member: the current state for readers, pending writes, and watchers.
 //!
-//! A write is proposed at once, regardless of others in flight, and answered when its entry has been applied here. So
-//! the writes of many clients share an append and a sync.
+//! A write is proposed at once, regardless of others in flight, and answered when its entry has
+//! been applied here. So the writes of many clients share an append and a sync.
 
 use std::{
     collections::BTreeMap,
@@ -19,9 +19,9 @@ use crate::{
     watch::{Watch, Watchers},
 };
 
-/// Maximum KiB of writes in flight; each write counts for one more than its size. Room for 4096 small writes, or a few
-/// large ones. Well below the raft node's limit, so that the node never refuses one as busy, which would refuse all
-/// later ones too.
+/// Maximum KiB of writes in flight; each write counts for one more than its size. Room for 4096
+/// small writes, or a few large ones. Well below the raft node's limit, so that the node never
+/// refuses one as busy, which would refuse all later ones too.
 const ROOM_KIB: usize = 4096;
 
 /// Why a write failed.
@@ -81,8 +81,8 @@ impl Default for Store {
 }
 
 impl Store {
-    /// Sets the function that proposes entries. Only the first call has an effect, and it must come before this member
-    /// leads.
+    /// Sets the function that proposes entries. Only the first call has an effect, and it must come
+    /// before this member leads.
     pub fn connect(
         &self,
         propose: impl Fn(Epoch, Ticket, Bytes) -> Result<(), Refusal> + Send + Sync + 'static,
@@ -122,8 +122,8 @@ impl Store {
         self.shared.watchers.end();
     }
 
-    /// Writes on the leader. Waits while too many writes are in flight. If the future is dropped after that, the write
-    /// may still be executed.
+    /// Writes on the leader. Waits while too many writes are in flight. If the future is dropped
+    /// after that, the write may still be executed.
     pub async fn write(&self, command: Bytes) -> Result<Outcome, WriteError> {
         let need = (1 + command.len() / 1024).min(ROOM_KIB);
         // The semaphore has far fewer permits than the type allows, and is never closed.
@@ -152,7 +152,8 @@ impl Store {
         let epoch = writes.epoch.ok_or(Refusal::NotLeader)?;
         writes.last_ticket += 1;
         let ticket = Ticket(writes.last_ticket);
-        // Register the ticket first: the entry must not be applied before, and tickets must be in log order.
+        // Register the ticket first: the entry must not be applied before, and tickets must be in
+        // log order.
         writes.waiting.insert(ticket, Waiting { answer, _room: room });
         if let Err(refusal) = propose(epoch, ticket, command) {
             writes.waiting.remove(&ticket);
@@ -163,7 +164,8 @@ impl Store {
         Ok(answered)
     }
 
-    /// Changes the state, notifies watchers, and answers pending writes. For the state machine only.
+    /// Changes the state, notifies watchers, and answers pending writes. For the state machine
+    /// only.
     pub(crate) fn apply<E>(
         &self,
         change: impl FnOnce(

@@ -1,5 +1,5 @@
-//! Watchers of keys, each with a bounded queue. A watcher that does not keep up must start again, so it never blocks
-//! others.
+//! Watchers of keys, each with a bounded queue. A watcher that does not keep up must start again,
+//! so it never blocks others.
 
 use std::sync::{
     Arc,
@@ -50,7 +50,8 @@ pub enum WatchEvent {
 }
 
 impl Watch {
-    /// The next event. There are none after [`WatchEvent::Restart`] or [`WatchEvent::End`]. Safe to drop.
+    /// The next event. There are none after [`WatchEvent::Restart`] or [`WatchEvent::End`]. Safe to
+    /// drop.
     pub async fn next(&mut self) -> WatchEvent {
         match self.changes.recv().await {
             Some(change) => WatchEvent::Change(change),

@@ -1,4 +1,5 @@
-//! Measures three orderers on this machine: envelopes per second, latency, and CPU time per envelope.
+//! Measures three orderers on this machine: envelopes per second, latency, and CPU time per
+//! envelope.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;

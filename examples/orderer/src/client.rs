@@ -44,7 +44,8 @@ fn named(at: &At) -> anyhow::Result<&String> {
     at.at.first().context("set --at or ORDERER_AT")
 }
 
-/// Tries the orderers in turn until one answers or the timeout is over. Only for requests that can be repeated.
+/// Tries the orderers in turn until one answers or the timeout is over. Only for requests that can
+/// be repeated.
 async fn ask<T>(
     at: &At,
     call: impl AsyncFn(OrdererClient<Channel>) -> Result<T, Status>,

@@ -1,4 +1,5 @@
-//! Connects raft to the orderer: passes the calls of the raft node to it, and sends its proposals and answers.
+//! Connects raft to the orderer: passes the calls of the raft node to it, and sends its proposals
+//! and answers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +18,8 @@ use crate::core::leader::{Outcome, Proposal, Refused};
 use crate::core::ledger_sync::{LedgerSyncError, Work};
 use crate::core::orderer::Orderer;
 
-/// What an orderer needs from its environment: a process, or a simulation. Only [`await_ledger`](Self::await_ledger) blocks.
+/// What an orderer needs from its environment: a process, or a simulation. Only
+/// [`await_ledger`](Self::await_ledger) blocks.
 pub trait OrdererContext<W>: Send + Sync + 'static {
     /// Proposes an entry, as [`skep_raft::NodeHandle::propose`].
     ///
@@ -28,7 +30,8 @@ pub trait OrdererContext<W>: Send + Sync + 'static {
     /// Answers a submitter.
     fn answer(&self, waiter: W, outcome: Outcome);
 
-    /// Notifies the tasks: there may be work for the ledger, another deadline, or capacity for submitters.
+    /// Notifies the tasks: there may be work for the ledger, another deadline, or capacity for
+    /// submitters.
     fn changed(&self);
 
     /// Waits until this block is durable in the ledger. Blocks the thread.
@@ -38,7 +41,8 @@ pub trait OrdererContext<W>: Send + Sync + 'static {
     fn await_ledger(&self, number: u64) -> Result<(), SnapshotError>;
 }
 
-/// An orderer, shared by the raft node, submitters, the clock and the ledger. The lock is held only briefly.
+/// An orderer, shared by the raft node, submitters, the clock and the ledger. The lock is held only
+/// briefly.
 pub struct Shared<W, S> {
     orderer: Mutex<Orderer<W>>,
     /// Number of blocks included in the newest snapshot.

@@ -31,7 +31,8 @@ pub enum Command {
         /// Name of the submitter
         #[arg(long)]
         submitter: String,
-        /// ID of the envelope, unique per submitter. Repeated submissions with the same ID are ordered once
+        /// ID of the envelope, unique per submitter. Repeated submissions with the same ID are
+        /// ordered once
         #[arg(long)]
         id: String,
         /// Content
@@ -132,7 +133,8 @@ pub struct ServeOptions {
     /// Folder for the files of this orderer
     #[arg(long)]
     pub dir: PathBuf,
-    /// Folder with the certificate of this orderer. Without it, orderers use plaintext on loopback addresses only
+    /// Folder with the certificate of this orderer. Without it, orderers use plaintext on loopback
+    /// addresses only
     #[arg(long)]
     pub tls: Option<PathBuf>,
     /// Take a snapshot when the entries since the last one have this many bytes
@@ -141,7 +143,8 @@ pub struct ServeOptions {
     /// Log filter, as in RUST_LOG
     #[arg(long, default_value = "info")]
     pub log: String,
-    /// Maximum number of envelopes in a block. This and the following options apply only to a new chain
+    /// Maximum number of envelopes in a block. This and the following options apply only to a new
+    /// chain
     #[arg(long, default_value_t = Limits::default().messages_max)]
     pub messages_max: usize,
     /// Maximum bytes of a block, unless it has only one envelope

@@ -1,4 +1,5 @@
-//! Calls to other nodes. Connections to the leader are reused; all others are closed after the call.
+//! Calls to other nodes. Connections to the leader are reused; all others are closed after the
+//! call.
 
 use std::{collections::HashMap, time::Duration};
 

@@ -1,4 +1,5 @@
-//! How a node enters its group: it returns to the group in its folder, creates a new one, or joins one.
+//! How a node enters its group: it returns to the group in its folder, creates a new one, or joins
+//! one.
 //!
 //! There must never be a second group, and no node may vote twice. See the crate documentation.
 
@@ -113,8 +114,8 @@ impl Setup {
     }
 }
 
-/// Checks that the folder belongs to the same group as the nodes that answer. Does not wait for the others: a group
-/// must be able to start while some are down.
+/// Checks that the folder belongs to the same group as the nodes that answer. Does not wait for the
+/// others: a group must be able to start while some are down.
 pub(crate) async fn check_others(
     setup: &Setup,
     shared: &Shared,
@@ -302,8 +303,8 @@ impl WaitLog {
 mod tests {
     use super::*;
 
-    /// `2:new` answers and is not a member, `2:member` is one, `2:back` is returning to its group, `2:-` does not
-    /// answer, `2:is 3` has another name.
+    /// `2:new` answers and is not a member, `2:member` is one, `2:back` is returning to its group,
+    /// `2:-` does not answer, `2:is 3` has another name.
     fn answers(script: &str, listed: &str) -> BTreeMap<String, Option<Whoami>> {
         let answer = |text: &str| {
             let (name, says) = text.split_once(':').unwrap();

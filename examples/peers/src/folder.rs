@@ -53,8 +53,8 @@ pub enum FolderError {
     },
 }
 
-/// A node's identity and progress. Stored before the log is created, so that a node that was killed continues with the
-/// same identity.
+/// A node's identity and progress. Stored before the log is created, so that a node that was killed
+/// continues with the same identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     format: u32,
@@ -64,7 +64,8 @@ pub struct Identity {
     pub incarnation: u64,
     /// The group, after this node has created or joined it.
     pub cluster: Option<u64>,
-    /// Whether a log must exist. If it is missing, the node must not start: it has forgotten its votes.
+    /// Whether a log must exist. If it is missing, the node must not start: it has forgotten its
+    /// votes.
     pub entered: bool,
     /// Whether the node was removed from its group.
     pub removed: bool,
@@ -203,8 +204,8 @@ impl Folder {
     }
 }
 
-/// The key that encrypts the log. It is stored beside the log, so it protects against corruption and mix-ups, not
-/// against somebody who can read the folder. A product would keep it elsewhere.
+/// The key that encrypts the log. It is stored beside the log, so it protects against corruption
+/// and mix-ups, not against somebody who can read the folder. A product would keep it elsewhere.
 fn key(folder: &Path) -> Result<DataKey, FolderError> {
     let path = folder.join("log.key");
     if let Some(bytes) = read(&path)? {

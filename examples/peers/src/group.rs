@@ -59,8 +59,8 @@ pub struct Group {
 }
 
 impl Group {
-    /// Enters the group: returns to the one in the folder, or creates or joins one. Waits for the other nodes as long
-    /// as necessary. If the future is dropped, it can be called again.
+    /// Enters the group: returns to the one in the folder, or creates or joins one. Waits for the
+    /// other nodes as long as necessary. If the future is dropped, it can be called again.
     ///
     /// `listener` must be reachable at [`Setup::addr`].
     pub async fn enter<S: StateMachine>(
@@ -73,8 +73,8 @@ impl Group {
         Group::enter_with(setup, config, listener, machine, owner, Routes::default()).await
     }
 
-    /// Like [`enter`](Self::enter), with additional gRPC services for other members on the same address. They are
-    /// available before this node is a member.
+    /// Like [`enter`](Self::enter), with additional gRPC services for other members on the same
+    /// address. They are available before this node is a member.
     pub async fn enter_with<S: StateMachine>(
         setup: Setup,
         config: Config,
@@ -152,16 +152,17 @@ impl Group {
         ask::dial(&self.shared.security, addr)
     }
 
-    /// Runs [`Owner::call`] on the leader, which may be this member. The request is forwarded at most once; a node that
-    /// is not the leader returns an error.
+    /// Runs [`Owner::call`] on the leader, which may be this member. The request is forwarded at
+    /// most once; a node that is not the leader returns an error.
     pub async fn call_leader(&self, body: Bytes) -> Result<Bytes, CallError> {
         let leader = leader_addr(&self.node, false);
         let leader = leader.map_err(|status| CallError::NotDone(status.message().to_owned()))?;
         self.shared.leaders.call(&self.shared.security, &leader, body).await
     }
 
-    /// Permanently removes a member by its name; its folder cannot be used again. Works on any member. Removing the
-    /// leader includes a leadership transfer. If the future is dropped, the member may still be removed.
+    /// Permanently removes a member by its name; its folder cannot be used again. Works on any
+    /// member. Removing the leader includes a leadership transfer. If the future is dropped, the
+    /// member may still be removed.
     pub async fn remove(&self, name: &str) -> Result<(), GroupError> {
         let Some(joined) = self.shared.membership.get() else { return Ok(()) };
         let outcome = service::remove(&self.shared, joined, name, false).await;
@@ -175,14 +176,15 @@ impl Group {
         })
     }
 
-    /// Stops this member. With `hand_over`, a leader first commits pending entries and transfers leadership.
+    /// Stops this member. With `hand_over`, a leader first commits pending entries and transfers
+    /// leadership.
     pub async fn stop(&self, hand_over: bool) -> StopReason {
         self.node.stop(hand_over).await;
         self.stopped().await
     }
 
-    /// Resolves when the raft node and all connections have stopped. If the member was removed, this is saved in the
-    /// folder.
+    /// Resolves when the raft node and all connections have stopped. If the member was removed,
+    /// this is saved in the folder.
     pub async fn stopped(&self) -> StopReason {
         let reason = self.node.stopped().await;
         self.stop.cancel();
@@ -196,8 +198,8 @@ impl Group {
         reason
     }
 
-    /// Reports this member's address to the leader until the membership has it: it may have changed while the member
-    /// was down.
+    /// Reports this member's address to the leader until the membership has it: it may have changed
+    /// while the member was down.
     async fn announce(self, setup: Setup) {
         let mut said = enter::WaitLog::default();
         loop {

@@ -1,7 +1,8 @@
-//! The bounded queue of messages to a peer, filled by the raft node and emptied by the current stream.
+//! The bounded queue of messages to a peer, filled by the raft node and emptied by the current
+//! stream.
 //!
-//! Messages are dropped during a backoff delay, because raft compensates for lost messages, and they would be outdated
-//! by then.
+//! Messages are dropped during a backoff delay, because raft compensates for lost messages, and
+//! they would be outdated by then.
 
 use std::{
     collections::VecDeque,
@@ -104,7 +105,8 @@ fn weight(message: &raftpb::Message) -> usize {
     HEAD + entries.map(|entry| 24 + entry.data.as_ref().map_or(0, |data| data.len())).sum::<usize>()
 }
 
-/// The frames of one stream: a greeting, then, after the peer has accepted, messages until the stream is stopped.
+/// The frames of one stream: a greeting, then, after the peer has accepted, messages until the
+/// stream is stopped.
 pub struct Frames {
     outbox: Arc<Outbox>,
     hello: Option<Hello>,

@@ -22,13 +22,14 @@ pub struct NotAdmitted(pub String);
 /// The replicated program.
 #[async_trait]
 pub trait Owner: Send + Sync + 'static {
-    /// Whether a node may become a member with this name and address. Called on the leader. A refused
-    /// node keeps asking.
+    /// Whether a node may become a member with this name and address. Called on the leader. A
+    /// refused node keeps asking.
     async fn admits(&self, name: &str, addr: &str) -> Result<(), NotAdmitted> {
         let _ = (name, addr);
         Ok(())
     }
 
-    /// Executes a member's request on the leader. If leadership was lost, returns [`CallError::NotDone`].
+    /// Executes a member's request on the leader. If leadership was lost, returns
+    /// [`CallError::NotDone`].
     async fn call(&self, body: Bytes) -> Result<Bytes, CallError>;
 }

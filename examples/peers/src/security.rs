@@ -1,4 +1,5 @@
-//! Who may connect: nodes with a certificate of the group's own CA, or without TLS, programs on this machine.
+//! Who may connect: nodes with a certificate of the group's own CA, or without TLS, programs on
+//! this machine.
 
 use std::{
     fs, io,
@@ -154,8 +155,8 @@ impl Security {
     }
 }
 
-/// Creates a CA, and a folder below `out` for each name, for [`Security::from_folder`]. The CA's key is not saved:
-/// create all certificates at once, plus some spares.
+/// Creates a CA, and a folder below `out` for each name, for [`Security::from_folder`]. The CA's
+/// key is not saved: create all certificates at once, plus some spares.
 pub fn make_certificates(out: &Path, names: &[String]) -> Result<(), SecurityError> {
     let unusable =
         |reason: String| SecurityError::Unusable { folder: out.display().to_string(), reason };

@@ -40,7 +40,8 @@ impl Service {
         joined.ok_or_else(|| Status::failed_precondition("this node is not a member yet"))
     }
 
-    /// Checks the greeting of a stream. Returns the raft node, and the sender's id, which all its messages must have.
+    /// Checks the greeting of a stream. Returns the raft node, and the sender's id, which all its
+    /// messages must have.
     fn greet(&self, hello: Option<Hello>) -> Result<(NodeHandle, RaftId), Status> {
         let hello = hello.ok_or_else(|| Status::invalid_argument("the stream has no greeting"))?;
         let joined = self.joined()?;
@@ -97,7 +98,8 @@ impl wire::peers_server::Peers for Service {
             }
             Ok(())
         };
-        // The response has no items. The stream stays open while frames are accepted, and ends with the reason.
+        // The response has no items. The stream stays open while frames are accepted, and ends with
+        // the reason.
         let end = stream::once(async move {
             let ended: Result<(), Status> = tokio::select! {
                 ended = taking => ended,
@@ -205,8 +207,8 @@ impl Service {
         })
     }
 
-    /// Removes an incarnation whose folder was lost. This is certain only if another incarnation answers at its
-    /// address.
+    /// Removes an incarnation whose folder was lost. This is certain only if another incarnation
+    /// answers at its address.
     async fn replace(&self, joined: &Joined, old: &Member, addr: &str) -> Result<(), Status> {
         let name = name_of(&old.node_id);
         if old.addr != addr {
@@ -223,8 +225,8 @@ impl Service {
     }
 }
 
-/// Removes a member by its name. Other members forward this to the leader. A leader that removes itself first transfers
-/// leadership.
+/// Removes a member by its name. Other members forward this to the leader. A leader that removes
+/// itself first transfers leadership.
 pub async fn remove(
     shared: &Shared,
     joined: &Joined,
@@ -252,8 +254,8 @@ pub async fn remove(
     ask::remove(&shared.security, &leader, request).await
 }
 
-/// Checks that a majority of the remaining members responds now. The raft node's own information is as old as the last
-/// heartbeat, and a member that has failed since could cost the quorum.
+/// Checks that a majority of the remaining members responds now. The raft node's own information is
+/// as old as the last heartbeat, and a member that has failed since could cost the quorum.
 async fn check_quorum_without(
     shared: &Shared,
     joined: &Joined,

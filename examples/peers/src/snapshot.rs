@@ -1,5 +1,5 @@
-//! Snapshots on the network: the message, then its data in chunks, on a separate connection so that heartbeats are not
-//! delayed.
+//! Snapshots on the network: the message, then its data in chunks, on a separate connection so that
+//! heartbeats are not delayed.
 
 use bytes::{Bytes, BytesMut};
 use skep_proto::raftpb::{self, MessageType};

@@ -140,7 +140,8 @@ pub struct PeersTransport(pub Arc<Shared>);
 
 impl Transport for PeersTransport {
     fn send(&self, to: &Member, message: raftpb::Message) {
-        // Without a handle, results cannot be reported. The node sends nothing important that early.
+        // Without a handle, results cannot be reported. The node sends nothing important that
+        // early.
         let Some(joined) = self.0.membership.get() else { return };
         let is_snapshot = message.r#type() == MessageType::MsgSnap;
         let Some(peer) = self.0.peer(to.raft_id) else {

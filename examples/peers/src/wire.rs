@@ -10,7 +10,8 @@ mod generated {
 
 pub use generated::*;
 
-/// Maximum size of a message: a frame has up to 1 MiB of entries, or a single entry of up to 1.5 MiB.
+/// Maximum size of a message: a frame has up to 1 MiB of entries, or a single entry of up to 1.5
+/// MiB.
 pub const MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Snapshot data per chunk.
 pub const CHUNK_BYTES: usize = 1024 * 1024;
@@ -33,8 +34,8 @@ pub const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// … which a healthy peer meets even on a busy machine.
 pub const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Tells a sender that it was removed from the group. This code with exactly this text must be used for nothing else,
-/// because the receiver stops permanently.
+/// Tells a sender that it was removed from the group. This code with exactly this text must be used
+/// for nothing else, because the receiver stops permanently.
 pub fn removed_signal() -> tonic::Status {
     tonic::Status::not_found(skep_raft::StepError::Removed.to_string())
 }

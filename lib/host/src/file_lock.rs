@@ -24,7 +24,8 @@ impl FileLock {
 
 impl Drop for FileLock {
     fn drop(&mut self) {
-        // Closing is not enough: a child process that another thread is starting has a copy of the descriptor until its `exec`.
+        // Closing is not enough: a child process that another thread is starting has a copy of the
+        // descriptor until its `exec`.
         let _ = self.0.unlock();
     }
 }

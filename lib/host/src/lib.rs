@@ -1,7 +1,8 @@
 //! Sockets, threads, disk waits and file locks of the machine that a node runs on.
 //!
-//! Sockets, threads and waits are the system's, unless the calling thread is inside [`simulated::enter`]. Code that the simulation runs must get
-//! them here: anything else would depend on real time.
+//! Sockets, threads and waits are the system's, unless the calling thread is inside
+//! [`simulated::enter`]. Code that the simulation runs must get them here: anything else would
+//! depend on real time.
 
 mod file_lock;
 pub mod net;

@@ -16,7 +16,8 @@ pub fn spawn_blocking<R: Send + 'static>(
     }
 }
 
-/// Runs a future that may block on a thread of its own. It has no runtime, so it can use channels but no timers.
+/// Runs a future that may block on a thread of its own. It has no runtime, so it can use channels
+/// but no timers.
 pub fn spawn_thread(name: &str, work: impl Future<Output = ()> + Send + 'static) -> io::Result<()> {
     if current().is_some() {
         tokio::spawn(work);
@@ -34,7 +35,8 @@ pub async fn sleep_on_thread(duration: Duration) {
     }
 }
 
-/// Runs a disk operation in a future of [`spawn_thread`]. A simulated machine decides how long it takes.
+/// Runs a disk operation in a future of [`spawn_thread`]. A simulated machine decides how long it
+/// takes.
 pub async fn disk_operation<R>(operation: impl FnOnce() -> R) -> R {
     let Some(host) = current() else { return operation() };
     host.before_disk_operation().await;

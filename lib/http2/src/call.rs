@@ -21,7 +21,8 @@ use crate::{
     request_body::{self, BodySender, End},
 };
 
-/// Steps of a call before the next call has its turn: enough for the head, the message and the trailers of a response.
+/// Steps of a call before the next call has its turn: enough for the head, the message and the
+/// trailers of a response.
 const STEPS_PER_TURN: usize = 4;
 
 /// Each call has its own waker, so that a heartbeat does not poll the streams beside it.
@@ -79,7 +80,8 @@ impl Call {
         Ok(())
     }
 
-    /// Ends a call that the peer has reset. The handler still gets what came before, such as the last lines of a log.
+    /// Ends a call that the peer has reset. The handler still gets what came before, such as the
+    /// last lines of a log.
     pub fn cancel(mut self) {
         let Some(request) = self.request.take() else { return };
         request.finish(End::Cancelled);
@@ -155,7 +157,8 @@ impl Call {
         self.end(output);
     }
 
-    /// The response is complete, so the peer can keep the rest of its request (RFC 9113, section 8.1).
+    /// The response is complete, so the peer can keep the rest of its request (RFC 9113, section
+    /// 8.1).
     fn end(&mut self, output: &mut Output) {
         if self.request.is_some() {
             output.reset(self.stream, Code::NoError);

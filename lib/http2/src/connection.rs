@@ -1,4 +1,5 @@
-//! The protocol of a connection, without a socket or a clock: takes bytes, runs calls, and fills its [`Output`].
+//! The protocol of a connection, without a socket or a clock: takes bytes, runs calls, and fills
+//! its [`Output`].
 
 use std::sync::Arc;
 
@@ -20,8 +21,8 @@ use crate::{
 /// handler reads it: the windows of the streams bound the memory, and an unread stream cannot block
 /// a heartbeat.
 const WINDOW_BYTES: u32 = 1024 * 1024;
-/// How many more streams may be reset than calls end. A reset frees a place at once, so without a bound a peer could start
-/// calls faster than they are served (CVE-2023-44487).
+/// How many more streams may be reset than calls end. A reset frees a place at once, so without a
+/// bound a peer could start calls faster than they are served (CVE-2023-44487).
 const RESETS_MAX: u32 = 1024;
 /// The answer to this ping shows that the peer knows of the shutdown.
 const SHUTDOWN_PING: [u8; 8] = *b"shutdown";
@@ -42,7 +43,8 @@ struct HeaderBlock {
     frames: usize,
 }
 
-/// A shutdown takes a round trip, so that calls on their way are still served (RFC 9113, section 6.8).
+/// A shutdown takes a round trip, so that calls on their way are still served (RFC 9113, section
+/// 6.8).
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Shutdown {
     NotBegun,

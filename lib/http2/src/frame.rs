@@ -1,4 +1,5 @@
-//! Parses frames, and checks what can be checked without knowing the connection (RFC 9113, sections 4 and 6). Pure.
+//! Parses frames, and checks what can be checked without knowing the connection (RFC 9113, sections
+//! 4 and 6). Pure.
 
 use crate::error::{Code, ProtocolError};
 

@@ -8,14 +8,15 @@ use httlib_huffman::DecoderSpeed;
 
 use crate::error::{Code, ProtocolError};
 
-/// What is remembered of a client's headers. Go's clients add the timeout of each call, which is never the same, so a
-/// table of any size fills up.
+/// What is remembered of a client's headers. Go's clients add the timeout of each call, which is
+/// never the same, so a table of any size fills up.
 pub const TABLE_BYTES: u32 = 1024;
 /// The size that a client may use until it has seen ours.
 const DEFAULT_TABLE_BYTES: usize = 4096;
 /// What a field counts besides its name and value.
 const FIELD_OVERHEAD_BYTES: usize = 32;
-/// Begins the first header block of a server: its table has the size zero, whatever the client allows.
+/// Begins the first header block of a server: its table has the size zero, whatever the client
+/// allows.
 pub const NO_TABLE: u8 = 0x20;
 
 /// The fields with the indexes 1 to 61 (appendix A).
@@ -57,7 +58,8 @@ impl Decoder {
         Decoder { text: Vec::new(), lengths: Vec::new(), table_bytes_max: DEFAULT_TABLE_BYTES }
     }
 
-    /// Passes each name and value to `field`. Fails as soon as they are larger than `bytes_max` together.
+    /// Passes each name and value to `field`. Fails as soon as they are larger than `bytes_max`
+    /// together.
     pub fn decode(
         &mut self,
         mut block: &[u8],

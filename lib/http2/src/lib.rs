@@ -1,10 +1,11 @@
 //! An HTTP/2 server (RFC 9113) for thousands of gRPC connections that are idle most of the time.
 //!
-//! An idle connection holds no buffer, and its calls run in its own task. So a call must not compute for long: the other
-//! calls of its connection would wait. There is no server push, no CONNECT, and no priority between streams.
+//! An idle connection holds no buffer, and its calls run in its own task. So a call must not
+//! compute for long: the other calls of its connection would wait. There is no server push, no
+//! CONNECT, and no priority between streams.
 //!
-//! `server` reads, writes and keeps the time. `connection` has the protocol without any of that: it takes the frames of
-//! `frame`, makes requests with `hpack` and `head`, and runs a `call` for each.
+//! `server` reads, writes and keeps the time. `connection` has the protocol without any of that: it
+//! takes the frames of `frame`, makes requests with `hpack` and `head`, and runs a `call` for each.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -27,7 +28,8 @@ use http::Response;
 pub use server::Server;
 use tonic::body::Body;
 
-/// What a handler returns for a request. It is dropped when the peer cancels the call, or the connection ends.
+/// What a handler returns for a request. It is dropped when the peer cancels the call, or the
+/// connection ends.
 pub type ResponseFuture = BoxFuture<'static, Response<Body>>;
 
 /// Limits of a connection.

@@ -11,7 +11,8 @@ use crate::{
 
 /// Responses pause while this much waits to be written.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
-/// Reading pauses while this much waits: the peer asks for answers, such as with pings, and does not read them.
+/// Reading pauses while this much waits: the peer asks for answers, such as with pings, and does
+/// not read them.
 const BYTES_MAX: usize = 2 * RESPONSE_BYTES_MAX;
 /// Enough for all frames of a small response.
 const FIRST_CAPACITY_BYTES: usize = 256;

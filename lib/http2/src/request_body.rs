@@ -1,6 +1,8 @@
-//! The body of a request on its way from the connection to the handler, which may read it in another task.
+//! The body of a request on its way from the connection to the handler, which may read it in
+//! another task.
 //!
-//! The peer may send more only when the handler has read, so one window is the most that waits here.
+//! The peer may send more only when the handler has read, so one window is the most that waits
+//! here.
 
 use std::{
     pin::Pin,
@@ -42,7 +44,8 @@ impl Queue {
     }
 }
 
-/// A body and its sender. `on_credit` is woken when the sender has [credit](BodySender::take_credit).
+/// A body and its sender. `on_credit` is woken when the sender has
+/// [credit](BodySender::take_credit).
 pub fn channel(on_credit: Waker) -> (BodySender, Body) {
     let queue = Arc::<Mutex<Queue>>::default();
     (BodySender(queue.clone()), Body::new(RequestBody { queue, on_credit }))

@@ -18,7 +18,8 @@ use crate::{ConnectionError, Limits, ResponseFuture, connection::Connection};
 /// Rounds of reading, running calls and writing, before other tasks have their turn.
 const ROUNDS_PER_POLL: usize = 16;
 
-/// Serves one connection until the peer closes it. Dropping it closes the connection, and drops its calls.
+/// Serves one connection until the peer closes it. Dropping it closes the connection, and drops its
+/// calls.
 pub struct Server<IO, H> {
     io: IO,
     connection: Connection<H>,

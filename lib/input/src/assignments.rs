@@ -1,7 +1,9 @@
-//! Environment variables for containers, as text: from options, and from files with a variable on each line.
+//! Environment variables for containers, as text: from options, and from files with a variable on
+//! each line.
 //!
-//! A value is what stands behind the first `=`, with its quotes and its white space, as for a stock engine. A name with white
-//! space in it is never meant: it comes from `export A=1`, `A = 1` or `A: 1`.
+//! A value is what stands behind the first `=`, with its quotes and its white space, as for a stock
+//! engine. A name with white space in it is never meant: it comes from `export A=1`, `A = 1` or
+//! `A: 1`.
 
 use crate::InvalidValue;
 
@@ -46,7 +48,8 @@ pub struct InvalidLine {
     pub cause: InvalidValue,
 }
 
-/// The variables in the text of a file: a line for each, `#` for comments. A name that has no value is left out.
+/// The variables in the text of a file: a line for each, `#` for comments. A name that has no value
+/// is left out.
 pub fn assignments(text: &str, lookup: Lookup) -> Result<Vec<String>, InvalidLine> {
     let mut found = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {

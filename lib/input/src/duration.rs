@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::InvalidValue;
 
-/// Units and their length in nanoseconds: Go's, and longer ones, which Docker does not know. `M` is none of them: it would be
-/// minutes to some and months to others.
+/// Units and their length in nanoseconds: Go's, and longer ones, which Docker does not know. `M` is
+/// none of them: it would be minutes to some and months to others.
 const UNITS: [(&[&str], f64); 10] = [
     (&["ns", "nsec"], 1.0),
     (&["us", "µs", "μs", "usec"], 1e3),
@@ -19,7 +19,8 @@ const UNITS: [(&[&str], f64); 10] = [
     (&["y", "yr", "year", "years"], 365.25 * 86_400e9),
 ];
 
-/// A duration as Docker's command line takes it, such as `1h30m`, `1.5s`, `500ms` or `0`; also in days and longer units.
+/// A duration as Docker's command line takes it, such as `1h30m`, `1.5s`, `500ms` or `0`; also in
+/// days and longer units.
 pub fn duration(text: &str) -> Result<Duration, InvalidValue> {
     let refused = || InvalidValue::new("write a duration such as 10s, 1m30s or 500ms");
     let text = text.strip_prefix('+').unwrap_or(text);

@@ -9,7 +9,8 @@ use crate::{TextError, decode};
 /// Maximum length of a key or token including comments before it.
 const KEY_BYTES_MAX: u64 = 4096;
 
-/// The first line that is neither empty nor a comment (`# …`), without surrounding white space and quotes.
+/// The first line that is neither empty nor a comment (`# …`), without surrounding white space and
+/// quotes.
 pub fn key_line(text: &str) -> Option<&str> {
     let lines = text.lines().map(|line| line.trim_matches(is_blank));
     let line = lines.into_iter().find(|line| !line.is_empty() && !line.starts_with('#'))?;
@@ -17,8 +18,8 @@ pub fn key_line(text: &str) -> Option<&str> {
     Some(unquoted.unwrap_or(line)).filter(|key| !key.is_empty())
 }
 
-/// Reads a key from `source`, and no further lines, because the writer may keep the pipe open. `None` if there is no
-/// key.
+/// Reads a key from `source`, and no further lines, because the writer may keep the pipe open.
+/// `None` if there is no key.
 pub fn read_key(source: impl BufRead) -> Result<Option<Zeroizing<String>>, TextError> {
     let mut lines = Lines::new(source);
     while lines.read_one()? {
@@ -34,7 +35,8 @@ pub const UNLOCK_KEY_PREFIX: &str = "SWMKEY-";
 /// The beginning of every join token.
 pub const JOIN_TOKEN_PREFIX: &str = "SWMTKN-";
 
-/// The first word that begins with `prefix`, as in the saved output of a command. Otherwise like [`key_line`].
+/// The first word that begins with `prefix`, as in the saved output of a command. Otherwise like
+/// [`key_line`].
 pub fn find_key<'t>(text: &'t str, prefix: &str) -> Option<&'t str> {
     prefixed_word(text, prefix).or_else(|| key_line(text))
 }
@@ -45,7 +47,8 @@ fn prefixed_word<'t>(text: &'t str, prefix: &str) -> Option<&'t str> {
     word.split(|c: char| c.is_whitespace() || "\"'`,".contains(c)).next()
 }
 
-/// Like [`read_key`], with the rules of [`find_key`]. It reads on only after a line of several words.
+/// Like [`read_key`], with the rules of [`find_key`]. It reads on only after a line of several
+/// words.
 pub fn read_prefixed_key(
     source: impl BufRead,
     prefix: &str,

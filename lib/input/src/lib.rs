@@ -1,5 +1,5 @@
-//! Reads user input in the same way for all programs: text files in any common encoding, keys, durations, amounts of CPU
-//! and memory, and environment variables for options.
+//! Reads user input in the same way for all programs: text files in any common encoding, keys,
+//! durations, amounts of CPU and memory, and environment variables for options.
 //!
 //! The input may be a secret, so it is wiped when dropped.
 

@@ -1,5 +1,6 @@
-//! Decodes text files: UTF-8 and UTF-16, with or without a byte-order mark, with any line ends. Other encodings cannot
-//! be detected reliably, so they are rejected with the number of the first invalid line.
+//! Decodes text files: UTF-8 and UTF-16, with or without a byte-order mark, with any line ends.
+//! Other encodings cannot be detected reliably, so they are rejected with the number of the first
+//! invalid line.
 
 use std::{
     convert::Infallible,
@@ -64,8 +65,8 @@ pub fn decode_keeping_crlf(bytes: &[u8]) -> Result<Zeroizing<String>, TextError>
     Ok(Zeroizing::new(text.to_owned()))
 }
 
-/// Removes a byte-order mark, and converts UTF-16 to UTF-8. Other encodings are left unchanged, because PEM files may
-/// have comments in any encoding.
+/// Removes a byte-order mark, and converts UTF-16 to UTF-8. Other encodings are left unchanged,
+/// because PEM files may have comments in any encoding.
 pub fn to_utf8(bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, TextError> {
     let mut text = if let Some(rest) = bytes.strip_prefix(UTF8_MARK) {
         Zeroizing::new(rest.to_vec())
@@ -88,8 +89,8 @@ pub fn to_utf8(bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, TextError> {
 
 type ByteOrder = fn([u8; 2]) -> u16;
 
-/// Detects UTF-16 without a byte-order mark: in text with mostly Latin letters, every other byte is zero, which never
-/// happens in UTF-8.
+/// Detects UTF-16 without a byte-order mark: in text with mostly Latin letters, every other byte is
+/// zero, which never happens in UTF-8.
 fn unmarked_utf16(bytes: &[u8]) -> Option<ByteOrder> {
     let zeros = |from: usize| bytes.iter().skip(from).step_by(2).filter(|b| **b == 0).count();
     let (even, odd) = (zeros(0), zeros(1));

@@ -4,8 +4,8 @@ use std::env;
 
 use clap::Command;
 
-/// Changes the command line so that an empty variable counts as unset, because compose files and systemd units cannot
-/// unset one.
+/// Changes the command line so that an empty variable counts as unset, because compose files and
+/// systemd units cannot unset one.
 pub fn without_empty_variables(command: Command) -> Command {
     let subcommands: Vec<String> =
         command.get_subcommands().map(|own| own.get_name().to_owned()).collect();

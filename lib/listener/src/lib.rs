@@ -1,5 +1,5 @@
-//! Accepts HTTP connections, and ends them gracefully at shutdown. `tls` adds TLS to a listener, and `throttle` limits
-//! failed sign-ins.
+//! Accepts HTTP connections, and ends them gracefully at shutdown. `tls` adds TLS to a listener,
+//! and `throttle` limits failed sign-ins.
 
 #![forbid(unsafe_code)]
 

@@ -10,7 +10,8 @@ use std::{
 /// Sources that are remembered. Further ones share one limit.
 const SOURCES_MAX: usize = 10_000;
 
-/// Allows each source a burst of failures, and then one in each interval. Clients without an address are one source.
+/// Allows each source a burst of failures, and then one in each interval. Clients without an
+/// address are one source.
 #[derive(Debug)]
 pub struct Throttle {
     burst: u32,

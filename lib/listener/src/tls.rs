@@ -63,7 +63,8 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsErro
     }
 }
 
-/// Accepts TLS connections with a certificate and its key. With `client_ca`, clients need a certificate of that CA.
+/// Accepts TLS connections with a certificate and its key. With `client_ca`, clients need a
+/// certificate of that CA.
 pub fn acceptor(
     certificate: &Path,
     key: &Path,
@@ -100,7 +101,8 @@ fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, TlsError> {
     text.map_err(|source| TlsError::Text { path: path.to_owned(), source })
 }
 
-/// Accepts TLS connections. Handshakes run concurrently, so that a slow client does not block others.
+/// Accepts TLS connections. Handshakes run concurrently, so that a slow client does not block
+/// others.
 pub struct TlsListener {
     listener: TcpListener,
     tls: TlsAcceptor,

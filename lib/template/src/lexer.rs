@@ -171,7 +171,8 @@ fn number(rest: &str) -> Result<(Token<'_>, &str), ErrorKind> {
     while let Some(&b) = bytes.get(end) {
         let exponent_sign =
             matches!(b, b'+' | b'-') && matches!(bytes[end - 1], b'e' | b'E' | b'p' | b'P');
-        // `-}}` after a number is the trim marker only behind a space, so a sign here must belong to an exponent.
+        // `-}}` after a number is the trim marker only behind a space, so a sign here must belong
+        // to an exponent.
         if !(b.is_ascii_alphanumeric() || b == b'_' || b == b'.' || (end > sign && exponent_sign)) {
             break;
         }

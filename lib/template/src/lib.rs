@@ -1,7 +1,7 @@
 //! A parser for the language of Go's `text/template`. It evaluates nothing.
 //!
-//! Managers use it to validate the templates in specs, secrets and configs, and `skep` to read `--format`. A [`Dialect`]
-//! says which functions and fields exist.
+//! Managers use it to validate the templates in specs, secrets and configs, and `skep` to read
+//! `--format`. A [`Dialect`] says which functions and fields exist.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -15,14 +15,16 @@ pub use tree::{Block, Branch, Keyword, Node, Operand, Pipeline, Term, Text};
 
 /// The functions and fields that a template may use.
 pub trait Dialect {
-    /// Whether to reject all that Go rejects. Otherwise operands need no space between them, comments may have spaces around
-    /// them, field names may begin with a digit, and `else if` and `else with` may follow any block.
+    /// Whether to reject all that Go rejects. Otherwise operands need no space between them,
+    /// comments may have spaces around them, field names may begin with a digit, and `else if` and
+    /// `else with` may follow any block.
     const IS_STRICT: bool;
 
     /// Whether there is a function with this name.
     fn has_function(&self, name: &str) -> bool;
 
-    /// Whether the template's data has a field at this path. Only called for paths that certainly start at that data.
+    /// Whether the template's data has a field at this path. Only called for paths that certainly
+    /// start at that data.
     fn has_field(&self, path: &[&str]) -> bool;
 }
 
@@ -40,7 +42,8 @@ pub struct Error {
 pub enum ErrorKind {
     /// A syntax error within the action. The text quotes nothing of the template.
     Syntax(String),
-    /// Blocks, `else` and `end` do not match, or are nested too deeply. The text quotes nothing of the template.
+    /// Blocks, `else` and `end` do not match, or are nested too deeply. The text quotes nothing of
+    /// the template.
     Nesting(String),
     /// The dialect has no function with this name.
     UnknownFunction(String),

@@ -7,7 +7,8 @@ use crate::{
     lexer::{Item, Token, items},
 };
 
-/// Maximum nesting of parentheses and of blocks. Real templates need far less, and the stack allows far more.
+/// Maximum nesting of parentheses and of blocks. Real templates need far less, and the stack allows
+/// far more.
 const DEPTH_MAX: usize = 100;
 /// Maximum variables in scope, because each use searches all of them.
 const VARIABLES_MAX: usize = 1000;

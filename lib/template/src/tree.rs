@@ -9,7 +9,8 @@ pub enum Node<'t> {
     Action(Pipeline<'t>),
     /// `if`, `with` or `range`, up to its `end`.
     Block(Block<'t>),
-    /// `define`, `block`, `template`, `break` or `continue`. These are validated, but their content is not kept.
+    /// `define`, `block`, `template`, `break` or `continue`. These are validated, but their content
+    /// is not kept.
     Other {
         /// The byte offset of the action.
         at: usize,

@@ -34,12 +34,14 @@ fn may_inspect(scope: &Scope<'_>, task: &Task) -> bool {
     [Deploy, Exec].into_iter().any(|permission| scope.may(permission, stack_of_task(task)))
 }
 
-/// A command in a container has all that the container has, so the task must be one that a deployer of its stack could start.
+/// A command in a container has all that the container has, so the task must be one that a deployer
+/// of its stack could start.
 fn stays_in_stack(scope: &Scope<'_>, task: &Task) -> Result<(), Refusal> {
     let stack = stack_of_task(task)
         .ok_or_else(|| scope.principal.lacks(Administer, " for a task outside of a stack"))?;
     let stored = task.service_annotations.clone().unwrap_or_default();
-    // These labels decide what the container gets. The others, and its placement, only concern who deploys it.
+    // These labels decide what the container gets. The others, and its placement, only concern who
+    // deploys it.
     let labels = stored
         .labels
         .into_iter()

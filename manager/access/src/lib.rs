@@ -1,8 +1,9 @@
 //! What users may call, write and see. Everything here is a pure function of the store.
 //!
-//! An identity and the store give a [`Principal`] with its grants. [`rules`] has a row for each rpc: the permission that it needs,
-//! how its [`Request`] is checked, and how its replies are filtered. [`spec`] has the allow-list for what a deployer writes, and
-//! [`policy`] the exceptions that administrators make from it.
+//! An identity and the store give a [`Principal`] with its grants. [`rules`] has a row for each
+//! rpc: the permission that it needs, how its [`Request`] is checked, and how its replies are
+//! filtered. [`spec`] has the allow-list for what a deployer writes, and [`policy`] the exceptions
+//! that administrators make from it.
 
 #![forbid(unsafe_code)]
 

@@ -1,10 +1,11 @@
-//! Updates that only scale or restart a service. Clients send the whole spec, and an operator has seen only a part of it.
+//! Updates that only scale or restart a service. Clients send the whole spec, and an operator has
+//! seen only a part of it.
 
 use serde_json::Value;
 use skep_proto::swarmkit::ServiceSpec;
 
-/// `stored` with the replicas and the restart count of `sent`, if that is all that differs from the spec that the client has
-/// `seen`.
+/// `stored` with the replicas and the restart count of `sent`, if that is all that differs from the
+/// spec that the client has `seen`.
 pub(crate) fn scaled_or_restarted(
     stored: &ServiceSpec,
     seen: &ServiceSpec,

@@ -90,7 +90,8 @@ impl Principal {
         })
     }
 
-    /// The refusal for a missing permission. `place` continues the sentence, as in ` in stack shop`.
+    /// The refusal for a missing permission. `place` continues the sentence, as in
+    /// ` in stack shop`.
     pub fn lacks(&self, permission: Permission, place: &str) -> Refusal {
         Refusal::Denied(format!(
             "user {} lacks the permission '{permission}'{place}; the role {} has it",

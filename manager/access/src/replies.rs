@@ -176,7 +176,8 @@ fn usage(reply: &mut skep::NetworkUsageResponse, scope: &Scope<'_>) {
     }
 }
 
-/// The reports have the managers' logs. Who sees only some stacks gets the findings that are about nothing else.
+/// The reports have the managers' logs. Who sees only some stacks gets the findings that are about
+/// nothing else.
 fn diagnosis(reply: &mut skep::DiagnoseResponse, scope: &Scope<'_>) {
     reply.managers.clear();
     if scope.may(View, None) {

@@ -1,5 +1,5 @@
-//! Checks the request of each rpc that names an object. The manager that a client calls does that, and the leader does it again
-//! in the transaction of a write.
+//! Checks the request of each rpc that names an object. The manager that a client calls does that,
+//! and the leader does it again in the transaction of a write.
 
 use skep_objects::{labels::STACK, quote::bare};
 use skep_proto::{
@@ -102,7 +102,8 @@ fn new_service(scope: &Scope<'_>, spec: &Option<ServiceSpec>) -> Result<(), Refu
     spec.as_ref().map_or(Ok(()), |spec| checker.service(None, spec))
 }
 
-/// The spec that an update by this user gives the service: what they sent, with what they could not see.
+/// The spec that an update by this user gives the service: what they sent, with what they could not
+/// see.
 pub fn spec_to_store(
     scope: &Scope<'_>,
     request: &swarmkit::UpdateServiceRequest,
@@ -130,7 +131,8 @@ pub fn spec_to_store(
     };
     match (check(&sent), scaled) {
         (Ok(()), _) => Ok(sent),
-        // If the scaled spec passes, the refusal is about a field that Docker's form of a spec lacks.
+        // If the scaled spec passes, the refusal is about a field that Docker's form of a spec
+        // lacks.
         (Err(_), Some(scaled)) if check(&scaled).is_err() => {
             Checker::new(scope.tables, stack_of(&service).unwrap_or_default())
                 .scale(&stored, &scaled)
@@ -338,7 +340,8 @@ fn aborted(scope: &Scope<'_>, selector: Option<&skep::CanarySelector>) -> Result
         .try_for_each(|service| rolled_back(scope, &as_written(service.clone())))
 }
 
-/// The networks, secrets and configs of a file. Its services are checked in the plan, where their references have IDs.
+/// The networks, secrets and configs of a file. Its services are checked in the plan, where their
+/// references have IDs.
 fn deployment(scope: &Scope<'_>, request: &skep::DeploymentRequest) -> Result<(), Refusal> {
     let stack = request.stack.as_str();
     let Some(Source::File(file)) = &request.source else {
@@ -362,7 +365,8 @@ fn deployment(scope: &Scope<'_>, request: &skep::DeploymentRequest) -> Result<()
     })
 }
 
-/// The stored object that a file declares again. Deployments compare the two, so it must be of the stack.
+/// The stored object that a file declares again. Deployments compare the two, so it must be of the
+/// stack.
 fn declared<'s, T: Object>(
     scope: &Scope<'s>,
     stack: &str,

@@ -1,4 +1,5 @@
-//! Which objects a principal may see and change. The stack label of an object decides, never its name.
+//! Which objects a principal may see and change. The stack label of an object decides, never its
+//! name.
 
 use std::sync::Arc;
 
@@ -124,7 +125,8 @@ impl<'s> Scope<'s> {
             || network.id.parse().is_ok_and(is_used)
     }
 
-    /// Hides the names and IDs of other stacks' objects in a sentence, such as the service that holds a port.
+    /// Hides the names and IDs of other stacks' objects in a sentence, such as the service that
+    /// holds a port.
     pub fn scrub(&self, text: &mut String) {
         if self.may(Permission::View, None) {
             return;

@@ -21,7 +21,8 @@ const LISTED_MAX: usize = 5;
 /// The object of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Target {
-    /// Its name, or the ID of one that does not exist; then what is done to it, where the method does not say so.
+    /// Its name, or the ID of one that does not exist; then what is done to it, where the method
+    /// does not say so.
     pub object: String,
     pub stack: String,
 }

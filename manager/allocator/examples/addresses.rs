@@ -1,10 +1,11 @@
-//! Measures address management: what giving out an address and taking it back costs, by how many are in use.
+//! Measures address management: what giving out an address and taking it back costs, by how many
+//! are in use.
 //!
 //! `cargo run --release -p skep-allocator --example addresses`
 //!
-//! The first table is one network with a /16, nearly full in its last line, and with every other address free in the column
-//! "in fragments". The second is many networks with ten addresses in use in each; the last column is a network that comes
-//! and goes, its subnet from the default pools.
+//! The first table is one network with a /16, nearly full in its last line, and with every other
+//! address free in the column "in fragments". The second is many networks with ten addresses in use
+//! in each; the last column is a network that comes and goes, its subnet from the default pools.
 
 #![allow(clippy::print_stdout, clippy::unwrap_used, reason = "a measurement for people")]
 

@@ -1,6 +1,6 @@
-//! Allocation inside a transaction: addresses for a network, an endpoint for a service, addresses for a task, load
-//! balancers for a node. Missing allocations of other objects are made in the same transaction: a task allocates its
-//! service and its networks first, instead of waiting for them.
+//! Allocation inside a transaction: addresses for a network, an endpoint for a service, addresses
+//! for a task, load balancers for a node. Missing allocations of other objects are made in the same
+//! transaction: a task allocates its service and its networks first, instead of waiting for them.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -86,8 +86,8 @@ impl TxAllocator<'_> {
         Ok(service)
     }
 
-    /// The task as pending, with its networks and its service's endpoint, which must be current. The caller writes
-    /// it, or calls [`invalidate`](Allocations::invalidate).
+    /// The task as pending, with its networks and its service's endpoint, which must be current.
+    /// The caller writes it, or calls [`invalidate`](Allocations::invalidate).
     pub fn task(
         &mut self,
         task: &Task,
@@ -106,8 +106,8 @@ impl TxAllocator<'_> {
         }
     }
 
-    /// Writes the node with a load balancer in each network that needs one. Returns what blocks the others. `used`
-    /// are the networks of the node's tasks.
+    /// Writes the node with a load balancer in each network that needs one. Returns what blocks the
+    /// others. `used` are the networks of the node's tasks.
     pub fn node(&mut self, id: NodeId, used: &[NetworkId]) -> Result<Vec<BlockReason>, StoreError> {
         let Some(node) = self.tx.get::<Node>(&id).cloned() else { return Ok(Vec::new()) };
         let mut blocked = Vec::new();
@@ -195,8 +195,8 @@ impl TxAllocator<'_> {
         Ok(attachments)
     }
 
-    /// The attachment with its network and, for overlay networks, with addresses: the requested ones, and one of each
-    /// remaining family of the network.
+    /// The attachment with its network and, for overlay networks, with addresses: the requested
+    /// ones, and one of each remaining family of the network.
     fn attach(
         &mut self,
         task: TaskId,

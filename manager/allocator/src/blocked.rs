@@ -4,8 +4,8 @@
 //!
 //! - It is registered for every condition that would help, not for one of them.
 //! - A condition that occurs while the item is being processed counts as occurring afterwards.
-//! - When an event helps only some items, as a free address does, as many are woken as addresses seem to be free, and
-//!   at least one, which finds out.
+//! - When an event helps only some items, as a free address does, as many are woken as addresses
+//!   seem to be free, and at least one, which finds out.
 //! - A woken item that does not fail for the same reason again wakes the next one.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -70,8 +70,8 @@ impl BlockedItems {
         self.freed_at.clear();
     }
 
-    /// An item was processed, from this generation on. It is blocked until one of these conditions occurs; done if
-    /// there are none.
+    /// An item was processed, from this generation on. It is blocked until one of these conditions
+    /// occurs; done if there are none.
     pub fn finished(&mut self, item: Item, conditions: Vec<WakeCondition>, since: Generation) {
         self.remove(&item);
         if let Some(condition) = self.woken.remove(&item)
@@ -104,7 +104,8 @@ impl BlockedItems {
         self.by_condition.keys().filter(of_network).copied().collect()
     }
 
-    /// Takes the woken items. `free` estimates the free addresses of a network and family; `None` wakes all items.
+    /// Takes the woken items. `free` estimates the free addresses of a network and family; `None`
+    /// wakes all items.
     pub fn wake(&mut self, free: impl Fn(&NetworkId, Family) -> Option<u128>) -> Vec<Item> {
         let mut all = Vec::new();
         for condition in std::mem::take(&mut self.triggered) {

@@ -1,13 +1,14 @@
-//! The leader's cache of current allocations: addresses, VXLAN ids, and the cursors of the searches.
+//! The leader's cache of current allocations: addresses, VXLAN ids, and the cursors of the
+//! searches.
 //!
-//! The cache mirrors the head of the store. It is built from the tables of a transaction, and then updated by the
-//! transactions that allocate. When such a transaction is aborted, refused or lost with the leadership,
-//! [`Tx::lineage`] changes, and the cache is rebuilt at its next use. A change of leader takes the same path, so this
-//! code runs all the time.
+//! The cache mirrors the head of the store. It is built from the tables of a transaction, and then
+//! updated by the transactions that allocate. When such a transaction is aborted, refused or lost
+//! with the leadership, [`Tx::lineage`] changes, and the cache is rebuilt at its next use. A change
+//! of leader takes the same path, so this code runs all the time.
 //!
-//! A transaction that takes an address from an object also releases it. Addresses of ended tasks and removed objects
-//! are released when the allocator sees the commit. An address is released only for its owner, so a repeated or late
-//! release is harmless.
+//! A transaction that takes an address from an object also releases it. Addresses of ended tasks
+//! and removed objects are released when the allocator sees the commit. An address is released only
+//! for its owner, so a repeated or late release is harmless.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -33,8 +34,8 @@ use super::{
     vxlan::VxlanIds,
 };
 
-/// The allocation cache. Clones share it. The lock is held only within transactions, never across an await; its
-/// holder does not call the store.
+/// The allocation cache. Clones share it. The lock is held only within transactions, never across
+/// an await; its holder does not call the store.
 #[derive(Clone, Default)]
 pub struct AllocationCache(Arc<Mutex<Inner>>);
 
@@ -48,10 +49,12 @@ struct Inner {
 pub(super) struct Allocations {
     pub ipam: Ipam,
     pub vxlan: VxlanIds,
-    /// Where the search for a free port continues. Survives a rebuild, so that freed ports are not reused at once.
+    /// Where the search for a free port continues. Survives a rebuild, so that freed ports are not
+    /// reused at once.
     pub cursor: Cursor,
-    /// Networks that were removed while tasks were still on them, and how many of their addresses tasks hold. Until the last
-    /// one is free neither the subnets nor the VXLAN ids may be another network's: nodes still have the tunnels.
+    /// Networks that were removed while tasks were still on them, and how many of their addresses
+    /// tasks hold. Until the last one is free neither the subnets nor the VXLAN ids may be another
+    /// network's: nodes still have the tunnels.
     removed_networks: HashMap<NetworkId, usize>,
     /// Networks as attachments carry them, so that all attachments share one copy.
     shared: HashMap<NetworkId, (Arc<Network>, Interned<Network>)>,
@@ -95,8 +98,8 @@ impl AllocationCache {
         ipam.flat_map(|ipam| ipam.networks().map(|id| (id, ipam.usage(&id)))).collect()
     }
 
-    /// Estimated number of free addresses of a network and family. `None` if the network is unknown. Allocations of
-    /// aborted transactions may be included.
+    /// Estimated number of free addresses of a network and family. `None` if the network is
+    /// unknown. Allocations of aborted transactions may be included.
     pub(super) fn free_addresses(&self, network: &NetworkId, family: Family) -> Option<u128> {
         let state = self.0.lock();
         let usage = state.allocations.as_ref()?.ipam.usage(network);
@@ -165,7 +168,8 @@ impl AllocationCache {
 }
 
 impl Allocations {
-    /// The allocations of all networks, including those that new networks ask for. To check what else would fit.
+    /// The allocations of all networks, including those that new networks ask for. To check what
+    /// else would fit.
     pub fn of_networks(tables: &Tables) -> Allocations {
         let mut allocations = Allocations::empty(tables);
         for network in tables.all::<Network>() {
@@ -179,7 +183,8 @@ impl Allocations {
         allocations
     }
 
-    /// The allocations that the objects have. A conflicting or unreadable one is logged and skipped.
+    /// The allocations that the objects have. A conflicting or unreadable one is logged and
+    /// skipped.
     pub fn of(tables: &Tables) -> Allocations {
         let mut allocations = Allocations::empty(tables);
         for network in tables.all::<Network>() {
@@ -311,8 +316,8 @@ impl Allocations {
         }
     }
 
-    /// Whether the network was removed while tasks use it or just did. The cache may be of another lineage than the
-    /// event, so callers must not rely on the number of tasks.
+    /// Whether the network was removed while tasks use it or just did. The cache may be of another
+    /// lineage than the event, so callers must not rely on the number of tasks.
     fn is_removed(&self, network: &NetworkId) -> bool {
         self.removed_networks.contains_key(network) || self.ipam.subnets(network).next().is_none()
     }

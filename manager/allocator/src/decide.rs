@@ -45,7 +45,8 @@ pub fn is_new(task: &Task) -> bool {
     state(task) == TaskState::New as i32 && is_wanted(task)
 }
 
-/// The task as shut down, if it should stop and is still new. No worker has it, so no worker reports its end.
+/// The task as shut down, if it should stop and is still new. No worker has it, so no worker
+/// reports its end.
 pub fn stopped(task: &Task, now: Timestamp) -> Option<Task> {
     let new = state(task) == TaskState::New as i32;
     (new && task.desired_state == TaskState::Shutdown as i32).then(|| {

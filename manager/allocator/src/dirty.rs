@@ -14,8 +14,8 @@ pub(super) struct Dirty {
     /// A task that has its node waits for the node's load balancer, so these come first.
     pub nodes: BTreeSet<NodeId>,
     pub tasks: BTreeSet<TaskId>,
-    /// Items being processed, and whether they became dirty again. An item is in one pass at a time, so its last
-    /// result is valid.
+    /// Items being processed, and whether they became dirty again. An item is in one pass at a
+    /// time, so its last result is valid.
     in_flight: HashMap<Item, bool>,
 }
 

@@ -1,11 +1,13 @@
-//! The allocator. It assigns subnets to networks, ports and virtual addresses to services, load balancer addresses to
-//! nodes, and addresses to new tasks, which become pending once they have everything.
+//! The allocator. It assigns subnets to networks, ports and virtual addresses to services, load
+//! balancer addresses to nodes, and addresses to new tasks, which become pending once they have
+//! everything.
 //!
-//! Pure modules decide: [`ipam`], [`vxlan`] and [`ports`] know what is free; `network`, `endpoint` and `nodes`
-//! compute the new objects. `allocate` combines them inside a transaction, for the loop here and for every creator of
-//! tasks ([`create`]). [`cache`] keeps the current allocations. The loop tracks dirty objects, allocates what they
-//! need, and keeps blocked ones (`blocked`) until a wake condition occurs. `status` tells others how full networks are
-//! (`room`), and which nodes wait.
+//! Pure modules decide: [`ipam`], [`vxlan`] and [`ports`] know what is free; `network`, `endpoint`
+//! and `nodes` compute the new objects. `allocate` combines them inside a transaction, for the loop
+//! here and for every creator of tasks ([`create`]). [`cache`] keeps the current allocations. The
+//! loop tracks dirty objects, allocates what they need, and keeps blocked ones (`blocked`) until a
+//! wake condition occurs. `status` tells others how full networks are (`room`), and which nodes
+//! wait.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -61,13 +63,14 @@ pub use view::{AllocationView, check_network, is_node_local, network_state};
 
 /// Objects in one pass: fifty log entries, so that new events do not wait for a whole burst.
 const PASS_ITEMS_MAX: usize = 10_000;
-/// Passes in flight. A pass reads the head of the store, which includes the writes of earlier passes, so it does not
-/// wait for their commits. Four keep the log busy.
+/// Passes in flight. A pass reads the head of the store, which includes the writes of earlier
+/// passes, so it does not wait for their commits. Four keep the log busy.
 const PASSES_IN_FLIGHT_MAX: usize = 4;
 /// Pause after a refused write, until the store accepts proposals again or leadership ends.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Allocates while this manager leads. Never returns; safe to drop: the next leader continues from the store.
+/// Allocates while this manager leads. Never returns; safe to drop: the next leader continues from
+/// the store.
 pub async fn run(store: Store, status: AllocatorStatus) {
     let _leading = status.begin(&store.view());
     tokio::join!(allocate_all(store.clone(), status.clone()), room::log(store, status));
@@ -85,8 +88,8 @@ async fn allocate_all(store: Store, status: AllocatorStatus) {
     }
 }
 
-/// Creates a task. It is pending from the start if everything it needs is available, which saves most tasks a write.
-/// Otherwise it is new, and the allocator continues with it.
+/// Creates a task. It is pending from the start if everything it needs is available, which saves
+/// most tasks a write. Otherwise it is new, and the allocator continues with it.
 pub fn create(tx: &mut Tx, cache: &AllocationCache, task: Task) -> Result<(), StoreError> {
     if !decide::is_new(&task) {
         return tx.create(task).map(drop);
@@ -108,7 +111,8 @@ struct Allocator {
     in_use: nodes::InUse,
     dirty: Dirty,
     blocked: BlockedItems,
-    /// Blocked services, and services queued because one of their tasks is blocked, with their last wake conditions.
+    /// Blocked services, and services queued because one of their tasks is blocked, with their last
+    /// wake conditions.
     last_conditions: HashMap<ServiceId, Vec<WakeCondition>>,
 }
 
@@ -258,7 +262,8 @@ impl Allocator {
             Some(task) if old.is_none() && state(task) == TaskState::New as i32 => {
                 self.dirty.tasks.insert(id);
             }
-            // A change of a task that stays new is our own reason in its status, or a new desired state.
+            // A change of a task that stays new is our own reason in its status, or a new desired
+            // state.
             Some(task) if was_new && !decide::is_new(task) => {
                 self.forget(Item::Task(id));
                 if state(task) == TaskState::New as i32 {
@@ -321,7 +326,8 @@ impl Allocator {
                 }
                 PassOutcome::Blocked(conditions) => conditions,
                 PassOutcome::BlockedByService(service) => {
-                    // The service was complete, but something that its spec names may have changed since.
+                    // The service was complete, but something that its spec names may have changed
+                    // since.
                     if let hash_map::Entry::Vacant(entry) = self.last_conditions.entry(service) {
                         entry.insert(Vec::new());
                         self.dirty.services.insert(service);

@@ -1,5 +1,5 @@
-//! What the managers add to a network: driver name and state, subnets with gateways, and VXLAN ids. In the form that
-//! a stock manager uses, because engines configure themselves from it.
+//! What the managers add to a network: driver name and state, subnets with gateways, and VXLAN ids.
+//! In the form that a stock manager uses, because engines configure themselves from it.
 
 use std::{borrow::Cow, net::IpAddr};
 
@@ -91,7 +91,8 @@ pub(super) fn allocated(
     }
 }
 
-/// Allocates a new network whose driver is known to be a node-local plugin. Built-in drivers are left to the allocator.
+/// Allocates a new network whose driver is known to be a node-local plugin. Built-in drivers are
+/// left to the allocator.
 pub fn with_local_plugin(network: Network) -> Network {
     match Kind::of(&network) {
         Kind::Unknown(driver) => node_local(&network, driver),

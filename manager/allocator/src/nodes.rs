@@ -1,5 +1,5 @@
-//! Load balancer addresses of nodes. An engine has a load balancer in the ingress network and in each network of its
-//! tasks, and starts no task before it has their addresses.
+//! Load balancer addresses of nodes. An engine has a load balancer in the ingress network and in
+//! each network of its tasks, and starts no task before it has their addresses.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -99,8 +99,8 @@ pub(super) struct Kept {
     pub freed: Vec<(NetworkId, IpAddr)>,
 }
 
-/// Splits a node's attachments. It keeps those in `wanted` networks, and those that a task uses whose assignment is
-/// not committed yet.
+/// Splits a node's attachments. It keeps those in `wanted` networks, and those that a task uses
+/// whose assignment is not committed yet.
 pub(super) fn keep(
     tables: &Tables,
     id: NodeId,
@@ -164,7 +164,8 @@ pub fn overlays(task: &Task) -> impl Iterator<Item = NetworkId> + '_ {
     overlays.filter_map(|network| network.id.parse().ok())
 }
 
-/// The first network of a task in which its node has no load balancer address. The engine does not start the task then.
+/// The first network of a task in which its node has no load balancer address. The engine does not
+/// start the task then.
 pub fn network_without_address<'t>(node: &Node, task: &'t Task) -> Option<&'t Network> {
     let networks = task.networks.iter().filter_map(|attachment| attachment.network.as_deref());
     let mut overlays = networks.filter(|network| Kind::of(network) == Kind::Overlay);

@@ -1,7 +1,7 @@
 //! Ingress ports: which service has which one, and which are free. Pure.
 //!
-//! An ingress port is bound on every node, so one service of the cluster has it. Host ports are bound where a task
-//! runs. They are not allocated here, only avoided.
+//! An ingress port is bound on every node, so one service of the cluster has it. Host ports are
+//! bound where a task runs. They are not allocated here, only avoided.
 
 use std::collections::{HashMap, HashSet};
 
@@ -31,8 +31,8 @@ pub struct PortTable {
     named: HashSet<Port>,
 }
 
-/// The last dynamic port of each protocol. The search continues after it, so that a freed port is reused as late as
-/// possible.
+/// The last dynamic port of each protocol. The search continues after it, so that a freed port is
+/// reused as late as possible.
 #[derive(Debug, Default)]
 pub struct Cursor {
     last: HashMap<i32, u32>,
@@ -54,9 +54,9 @@ impl PortTable {
         table
     }
 
-    /// The ports for a service's spec. Named ports must be free. Others keep the port that they `had` for the same
-    /// target, or get a free one. Ports that the service no longer needs are released. On an error the table is
-    /// unchanged.
+    /// The ports for a service's spec. Named ports must be free. Others keep the port that they
+    /// `had` for the same target, or get a free one. Ports that the service no longer needs are
+    /// released. On an error the table is unchanged.
     pub fn assign(
         &mut self,
         service: ServiceId,

@@ -1,4 +1,5 @@
-//! How many addresses a network has left, and the warning before there are none. One rule for all networks.
+//! How many addresses a network has left, and the warning before there are none. One rule for all
+//! networks.
 
 use std::{collections::HashMap, convert::Infallible, fmt, time::Duration};
 
@@ -23,7 +24,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 /// What to do about a full ingress network.
 pub const REPLACE_INGRESS: &str = "replace the ingress network with a larger one (docs/networks.md, \"A network is nearly full\")";
 
-/// The addresses of a network: of the family that has the smallest part left, because users need one of each.
+/// The addresses of a network: of the family that has the smallest part left, because users need
+/// one of each.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NetworkRoom {
     /// The network's ID.

@@ -40,7 +40,8 @@ impl AllocatorStatus {
         self.0.findings.load(Ordering::Relaxed)
     }
 
-    /// How many addresses each overlay network has left, by name. Costs little, whatever the number of tasks.
+    /// How many addresses each overlay network has left, by name. Costs little, whatever the number
+    /// of tasks.
     pub fn networks(&self, tables: &Tables) -> Vec<NetworkRoom> {
         let usage = self.0.cache.usage();
         let rooms = usage.into_iter().filter_map(|(id, subnets)| {
@@ -82,7 +83,8 @@ impl AllocatorStatus {
         }
     }
 
-    /// This manager begins to lead, until the result is dropped. Logs the inconsistencies that the store has.
+    /// This manager begins to lead, until the result is dropped. Logs the inconsistencies that the
+    /// store has.
     pub(super) fn begin(&self, tables: &Tables) -> Leading {
         // Changes in progress resolve themselves.
         let found = audit::audit(tables);

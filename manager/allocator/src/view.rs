@@ -1,4 +1,5 @@
-//! The allocation state of networks, computed from a view of the store without the running allocator.
+//! The allocation state of networks, computed from a view of the store without the running
+//! allocator.
 
 use skep_proto::swarmkit::Network;
 use skep_store::Tables;
@@ -10,7 +11,8 @@ use super::{
     network::{self, Kind},
 };
 
-/// All allocations of a view. Building it reads every object that has an address, so reuse it for several networks.
+/// All allocations of a view. Building it reads every object that has an address, so reuse it for
+/// several networks.
 pub struct AllocationView(Allocations);
 
 impl AllocationView {
@@ -19,8 +21,8 @@ impl AllocationView {
         AllocationView(Allocations::of(tables))
     }
 
-    /// The usage of a network's subnets, or why it has none. Empty for node-local networks, and for a new network
-    /// that is about to be allocated.
+    /// The usage of a network's subnets, or why it has none. Empty for node-local networks, and for
+    /// a new network that is about to be allocated.
     pub fn network(&mut self, network: &Network) -> Result<Vec<SubnetUsage>, BlockReason> {
         let Ok(id) = network.id.parse() else { return Ok(Vec::new()) };
         let allocations = &mut self.0;
@@ -33,8 +35,8 @@ impl AllocationView {
     }
 }
 
-/// Whether a new network could be allocated beside the existing ones. Reasons that may pass are accepted: the network
-/// then waits, and says so.
+/// Whether a new network could be allocated beside the existing ones. Reasons that may pass are
+/// accepted: the network then waits, and says so.
 pub fn check_network(tables: &Tables, network: &Network) -> Result<(), BlockReason> {
     let Ok(id) = network.id.parse() else { return Ok(()) };
     let mut allocations = Allocations::of_networks(tables);

@@ -1,7 +1,8 @@
 //! VXLAN ids, which separate the traffic of subnets between nodes. Pure.
 //!
-//! Each subnet of an overlay network has one, in the driver option `com.docker.network.driver.overlay.vxlanid_list`.
-//! Ids are allocated sequentially, as in Docker: nodes may still have the tunnel of an id that was freed.
+//! Each subnet of an overlay network has one, in the driver option
+//! `com.docker.network.driver.overlay.vxlanid_list`. Ids are allocated sequentially, as in Docker:
+//! nodes may still have the tunnel of an id that was freed.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,8 @@ use skep_proto::ids::NetworkId;
 
 use super::ipam::serial::SerialNumbers;
 
-/// The first id that is assigned automatically. Smaller ones are left for VLANs and manual use, as in Docker.
+/// The first id that is assigned automatically. Smaller ones are left for VLANs and manual use, as
+/// in Docker.
 pub const VXLAN_ID_MIN: u32 = 4096;
 /// The last one: an id has 24 bits (RFC 7348).
 pub const VXLAN_ID_MAX: u32 = (1 << 24) - 1;

@@ -1,8 +1,10 @@
-//! The ResourceAllocator service. Engines call it when a single container is attached to a swarm network.
+//! The ResourceAllocator service. Engines call it when a single container is attached to a swarm
+//! network.
 //!
-//! An attachment is a task without a service, on the container's node from the start. As for other tasks, the
-//! allocator gives it an address, the scheduler confirms the node, and the engine gets it with its assignments. The
-//! engine detaches the container when it stops. On a lost node it is removed with the other tasks.
+//! An attachment is a task without a service, on the container's node from the start. As for other
+//! tasks, the allocator gives it an address, the scheduler confirms the node, and the engine gets
+//! it with its assignments. The engine detaches the container when it stops. On a lost node it is
+//! removed with the other tasks.
 
 use std::{fmt, sync::Arc};
 
@@ -23,17 +25,19 @@ use skep_proto::{
 use skep_store::{By, Store, StoreError, Tables, Tx, UpdateError};
 use tonic::{Request, Response, Status, async_trait};
 
-/// Maximum number of attached containers per node: more than an engine runs, and a limit on what a worker can store
-/// in the managers.
+/// Maximum number of attached containers per node: more than an engine runs, and a limit on what a
+/// worker can store in the managers.
 const ATTACHMENTS_PER_NODE_MAX: usize = 1_000;
-/// Ended attachments that are deleted at once. They share a log entry with the new one, which has to stay small.
+/// Ended attachments that are deleted at once. They share a log entry with the new one, which has
+/// to stay small.
 const ENDED_REMOVED_MAX: usize = 100;
 /// Maximum number of requested addresses: one of each family, with some to spare.
 const ADDRESSES_MAX: usize = 8;
 /// Maximum length of a text in a request, in bytes: more than an id, a name or an address.
 const TEXT_BYTES_MAX: usize = 256;
 
-/// Attaches containers of the calling node, and of no other. Cheap to clone; all clones are one service.
+/// Attaches containers of the calling node, and of no other. Cheap to clone; all clones are one
+/// service.
 #[derive(Clone)]
 pub struct AttachmentService {
     store: Store,
@@ -132,7 +136,8 @@ impl ResourceAllocator for AttachmentService {
     }
 }
 
-/// The network with this id or name, if single containers may be attached to it. The texts are SwarmKit's.
+/// The network with this id or name, if single containers may be attached to it. The texts are
+/// SwarmKit's.
 fn attachable<'a>(tables: &'a Tables, target: &str) -> Result<&'a Arc<Network>, Status> {
     let by_name = || tables.find_one::<Network>(By::Name(target.to_owned()));
     let network = tables.get_text::<Network>(target).or_else(by_name);
@@ -144,7 +149,8 @@ fn attachable<'a>(tables: &'a Tables, target: &str) -> Result<&'a Arc<Network>, 
     Ok(network)
 }
 
-/// Whether the node may have another attachment. Ended ones are kept for inspection until their space is needed.
+/// Whether the node may have another attachment. Ended ones are kept for inspection until their
+/// space is needed.
 fn make_room(tx: &mut Tx, node: NodeId) -> Result<bool, Status> {
     let (mut live, mut ended) = (0, Vec::<TaskId>::new());
     for task in tx.find::<Task>(By::Node(node)).filter(|task| is_attachment(task)) {

@@ -9,7 +9,8 @@ use skep_proto::prost_types::Timestamp;
 use skep_store::Tables;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
-/// The metadata that carries the entrance of a forwarded call. It is binary, because a subject may have any characters.
+/// The metadata that carries the entrance of a forwarded call. It is binary, because a subject may
+/// have any characters.
 const ENTRANCE_KEY: &str = "skep-entrance-bin";
 
 /// The same for its identity, unless that is root.
@@ -20,7 +21,8 @@ const IDENTITY_KEY: &str = "skep-identity-bin";
 pub struct Origin {
     /// The calling node. For a client's call, it is the manager that the client connected to.
     pub caller: Caller,
-    /// How the client reached that manager. `None` for calls of a node itself, and of stock and older managers.
+    /// How the client reached that manager. `None` for calls of a node itself, and of stock and
+    /// older managers.
     pub entrance: Option<Entrance>,
 }
 
@@ -103,8 +105,8 @@ impl Author {
     }
 }
 
-/// Copies the entrance and the identity of a request into its metadata, which the gateway forwards to the leader. It replaces what the client
-/// sent there.
+/// Copies the entrance and the identity of a request into its metadata, which the gateway forwards
+/// to the leader. It replaces what the client sent there.
 pub fn add_to_metadata<B>(request: &mut http::Request<B>) {
     let mut metadata = MetadataMap::from_headers(std::mem::take(request.headers_mut()));
     metadata.remove_bin(ENTRANCE_KEY);

@@ -1,4 +1,5 @@
-//! Queries over the cluster's state. They run on an up-to-date view, on blocking threads, a few at a time.
+//! Queries over the cluster's state. They run on an up-to-date view, on blocking threads, a few at
+//! a time.
 //!
 //! An answer may take hundreds of MiB, so a query keeps its turn until the answer is sent.
 
@@ -36,7 +37,8 @@ impl QueryPool {
         QueryPool { group: None, ..self.clone() }
     }
 
-    /// Waits until the store has every acknowledged write, unless the pool is [`stale`](Self::stale).
+    /// Waits until the store has every acknowledged write, unless the pool is
+    /// [`stale`](Self::stale).
     pub async fn read_barrier(&self) -> Result<(), ControlError> {
         match &self.group {
             Some(group) => Ok(group.read_barrier().await?),
@@ -44,8 +46,8 @@ impl QueryPool {
         }
     }
 
-    /// Runs a query on a view that includes every write acknowledged before the call. When the future is dropped a
-    /// running query finishes unnoticed.
+    /// Runs a query on a view that includes every write acknowledged before the call. When the
+    /// future is dropped a running query finishes unnoticed.
     pub async fn run<R: Send + 'static>(
         &self,
         compute: impl FnOnce(View) -> Result<R, ControlError> + Send + 'static,

@@ -1,8 +1,9 @@
-//! Fast raft timing. A label of the cluster enables it, and the leader removes the label while a stock manager is a
-//! member.
+//! Fast raft timing. A label of the cluster enables it, and the leader removes the label while a
+//! stock manager is a member.
 //!
-//! With fast timing the group also compresses large log entries. Stock managers support neither, so the label is
-//! removed before one is admitted. This loop removes it if an earlier version has admitted one.
+//! With fast timing the group also compresses large log entries. Stock managers support neither, so
+//! the label is removed before one is admitted. This loop removes it if an earlier version has
+//! admitted one.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -26,8 +27,8 @@ pub fn ticks_fast(spec: &ClusterSpec) -> bool {
     labels.and_then(|labels| labels.get(TIMING_LABEL)).is_some_and(|value| value == TIMING_FAST)
 }
 
-/// Whether the cluster uses fast timing. A manager without the cluster object uses SwarmKit's timing, which only
-/// makes it slower to campaign.
+/// Whether the cluster uses fast timing. A manager without the cluster object uses SwarmKit's
+/// timing, which only makes it slower to campaign.
 pub fn is_fast(tables: &Tables) -> bool {
     cluster::get(tables).is_some_and(|cluster| cluster.spec.as_ref().is_some_and(ticks_fast))
 }

@@ -1,5 +1,5 @@
-//! The random source of a manager. Its services and control loops get their generators from here, so one seed decides
-//! them all.
+//! The random source of a manager. Its services and control loops get their generators from here,
+//! so one seed decides them all.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use rand::{SeedableRng as _, rngs::StdRng};
 pub struct RandomSource(Arc<Mutex<StdRng>>);
 
 impl RandomSource {
-    /// Derives all generators from `seed`. Keys come from them, so outside of tests the system must have seeded it.
+    /// Derives all generators from `seed`. Keys come from them, so outside of tests the system must
+    /// have seeded it.
     pub fn new(seed: StdRng) -> RandomSource {
         RandomSource(Arc::new(Mutex::new(seed)))
     }

@@ -1,4 +1,5 @@
-//! The transactions of a scheduled job: they end its run, handle its due times, and keep its history.
+//! The transactions of a scheduled job: they end its run, handle its due times, and keep its
+//! history.
 
 use std::sync::Arc;
 
@@ -28,8 +29,8 @@ const RUNS_MAX: usize = 20;
 /// Errors come from workers.
 const ERROR_CHARS_MAX: usize = 300;
 
-/// A handled time that is further in the future comes from a wrong clock, and must not silence the job. After a smaller
-/// correction, the job waits so that no due time runs twice.
+/// A handled time that is further in the future comes from a wrong clock, and must not silence the
+/// job. After a smaller correction, the job waits so that no due time runs twice.
 const FUTURE_SECONDS_MAX: i64 = 24 * 60 * 60;
 
 /// When to look at a job again.
@@ -164,7 +165,8 @@ impl Job {
         self.record.runs.iter_mut().rfind(|run| run.state() == JobRunState::Running)
     }
 
-    /// Records an iteration that began before the schedule, or under a leader that does not know schedules.
+    /// Records an iteration that began before the schedule, or under a leader that does not know
+    /// schedules.
     fn adopt_run(&mut self) {
         let Some(started_at) = self.service.job_status.and_then(|status| status.last_execution)
         else {

@@ -30,9 +30,11 @@ pub struct Schedule {
 
 #[derive(Clone, Debug)]
 enum Times {
-    /// An expression for all hours. It follows the real time, also through an hour that clocks repeat.
+    /// An expression for all hours. It follows the real time, also through an hour that clocks
+    /// repeat.
     Hourly(Box<Cron>),
-    /// An expression for some hours. Each time of day is due once: at its first occurrence, or when the clocks jump over it.
+    /// An expression for some hours. Each time of day is due once: at its first occurrence, or when
+    /// the clocks jump over it.
     Daily(Box<Cron>),
     /// The multiples of this many seconds.
     Every(i64),
@@ -50,7 +52,8 @@ pub(crate) fn time_zone(name: &str) -> Result<TimeZone, InvalidValue> {
 }
 
 impl Schedule {
-    /// Reads an expression, which may begin with `CRON_TZ=ZONE`. The error says what to write instead.
+    /// Reads an expression, which may begin with `CRON_TZ=ZONE`. The error says what to write
+    /// instead.
     pub(crate) fn parse(text: &str, zone: Option<TimeZone>) -> Result<Schedule, InvalidValue> {
         if text.len() > EXPRESSION_CHARS_MAX || !text.is_ascii() {
             return Err(InvalidValue::new(FORM));
@@ -130,7 +133,8 @@ impl Schedule {
         }
     }
 
-    /// The last due time up to `until`, given that `first` is one. It bisects, because there may be millions.
+    /// The last due time up to `until`, given that `first` is one. It bisects, because there may be
+    /// millions.
     pub(crate) fn last(&self, first: i64, mut until: i64) -> i64 {
         let mut last = first;
         while let Some(next) = self.next(last).filter(|next| *next <= until) {

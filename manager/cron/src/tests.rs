@@ -75,7 +75,8 @@ impl Job {
     }
 }
 
-/// The due times of the year, found by walking through it as a wall clock does, without the library.
+/// The due times of the year, found by walking through it as a wall clock does, without the
+/// library.
 fn expected(zone: &TimeZone, matches: fn(DateTime) -> bool, repeats: bool) -> Vec<i64> {
     const QUARTER: i64 = 15 * 60;
     let shown = |time: i64| zone.to_datetime(Timestamp::from_second(time).unwrap());

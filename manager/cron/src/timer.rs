@@ -1,4 +1,5 @@
-//! The leader's loop. It sleeps until the next due time, and looks at a job only then, when it changes, and while it runs.
+//! The leader's loop. It sleeps until the next due time, and looks at a job only then, when it
+//! changes, and while it runs.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,7 +28,8 @@ use crate::runs::{Next, step};
 /// Time between two looks at a job that is running, or whose write was refused.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Starts runs while this manager leads. Never returns; safe to drop: the next leader continues from the store.
+/// Starts runs while this manager leads. Never returns; safe to drop: the next leader continues
+/// from the store.
 pub async fn run(store: Store, clock: Clock) {
     loop {
         let (view, mut watcher) = store.watch(Selector::kinds(&[Kind::Service, Kind::Cluster]));

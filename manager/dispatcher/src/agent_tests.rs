@@ -1,4 +1,5 @@
-//! The dispatcher and our own agents in front of each other, over real messages through a pipe in memory.
+//! The dispatcher and our own agents in front of each other, over real messages through a pipe in
+//! memory.
 
 use std::{io, time::Duration};
 

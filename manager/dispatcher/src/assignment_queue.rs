@@ -17,7 +17,8 @@ pub enum TaskChange {
     Changed,
 }
 
-/// What may differ from what was sent. Each object is listed once, so the size is bounded by the node's objects.
+/// What may differ from what was sent. Each object is listed once, so the size is bounded by the
+/// node's objects.
 #[derive(Debug, Default)]
 pub struct Dirty {
     /// Anything may be different.

@@ -1,8 +1,10 @@
-//! The assignments that a node has, and the next changes for it. Pure: from the store's tables to the wire.
+//! The assignments that a node has, and the next changes for it. Pure: from the store's tables to
+//! the wire.
 //!
-//! A node gets everything once and changes afterwards, numbered so that it notices a gap. It has a task from its
-//! assignment until it is deleted, the secrets and configs of its tasks while one that has not ended uses them, and a
-//! volume while it is published there. A task's own reports are not sent back.
+//! A node gets everything once and changes afterwards, numbered so that it notices a gap. It has a
+//! task from its assignment until it is deleted, the secrets and configs of its tasks while one
+//! that has not ended uses them, and a volume while it is published there. A task's own reports are
+//! not sent back.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -27,11 +29,11 @@ use super::{
     docker_socket,
 };
 
-/// Changes in one incremental message: enough for a burst, and processed quickly. The rest follows in the next one.
-/// The first message of a stream must be complete.
+/// Changes in one incremental message: enough for a burst, and processed quickly. The rest follows
+/// in the next one. The first message of a stream must be complete.
 pub(super) const INCREMENTAL_CHANGES_MAX: usize = 1_000;
-/// Maximum size of an incremental message before its last change, in bytes. A thousand of the largest tasks and
-/// configs would exceed an agent's limit.
+/// Maximum size of an incremental message before its last change, in bytes. A thousand of the
+/// largest tasks and configs would exceed an agent's limit.
 pub(super) const INCREMENTAL_BYTES_MAX: usize = 4 << 20;
 
 /// One node's assignments as they were sent.
@@ -81,8 +83,9 @@ impl AssignmentSet {
         self.message(Type::Complete, changes)
     }
 
-    /// The changes, taken from `dirty`; `None` if there are none. If `dirty` is not empty afterwards, call again at
-    /// once. New tasks for which `defers` returns true are added to `dirty.deferred`.
+    /// The changes, taken from `dirty`; `None` if there are none. If `dirty` is not empty
+    /// afterwards, call again at once. New tasks for which `defers` returns true are added to
+    /// `dirty.deferred`.
     pub fn incremental(
         &mut self,
         tables: &Tables,

@@ -1,7 +1,8 @@
 //! The stream of a node's assignments: everything first, then changes.
 //!
-//! A single change is sent at once, unless a burst is in progress. Changes that follow closely are combined into the next
-//! message, so a burst does not cost a message per task. [`super::rate`] decides when a message is sent.
+//! A single change is sent at once, unless a burst is in progress. Changes that follow closely are
+//! combined into the next message, so a burst does not cost a message per task. [`super::rate`]
+//! decides when a message is sent.
 
 use std::{sync::Arc, time::Duration};
 
@@ -49,7 +50,8 @@ impl AssignmentStream {
         AssignmentStream { leadership, session, signal, queue, left: Dirty::default(), sent: None }
     }
 
-    /// Waits until there is something to send: everything at first, then changes. An error ends the stream.
+    /// Waits until there is something to send: everything at first, then changes. An error ends the
+    /// stream.
     async fn next(&mut self) -> Result<(View, Dirty), Status> {
         // Boxed, because it needs far more memory than the waiting that follows it.
         let Some(sent) = self.sent else { return Box::pin(self.first()).await };
@@ -75,7 +77,8 @@ impl AssignmentStream {
             self.wait_until(end.min(latest)).await?;
         }
         self.wait_for_slot().await?;
-        // An agent stops every task that is missing from its first set: never serve it from a store that is behind.
+        // An agent stops every task that is missing from its first set: never serve it from a store
+        // that is behind.
         self.leadership.write(self.session.node, None).await?;
         self.go_on()?;
         // The view may include later changes already; their versions show it.
@@ -142,7 +145,8 @@ impl AssignmentStream {
     }
 }
 
-/// Messages that are made of the store's state whenever something has changed. Ends after the first error.
+/// Messages that are made of the store's state whenever something has changed. Ends after the first
+/// error.
 fn messages<T: Send + 'static, S: Send + 'static>(
     assigned: AssignmentStream,
     sent: S,
@@ -167,7 +171,8 @@ fn messages<T: Send + 'static, S: Send + 'static>(
     .boxed()
 }
 
-/// The assignments of the session's node: the complete set, then changes. They follow `earlier` messages of other leaders.
+/// The assignments of the session's node: the complete set, then changes. They follow `earlier`
+/// messages of other leaders.
 pub(super) fn assignments(
     leadership: Arc<Leadership>,
     session: Arc<Session>,
@@ -194,7 +199,8 @@ pub(super) fn assignments(
     )
 }
 
-/// The tasks of the session's node, complete in each message, for agents that do not support assignments.
+/// The tasks of the session's node, complete in each message, for agents that do not support
+/// assignments.
 pub(super) fn tasks(leadership: Arc<Leadership>, session: Arc<Session>) -> Messages<TasksMessage> {
     let node = session.node;
     messages(AssignmentStream::new(leadership, session), node, |node, view, dirty, _| {

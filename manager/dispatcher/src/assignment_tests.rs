@@ -1,5 +1,5 @@
-//! What a node is told, against an agent that does as engines do: it takes the first set for everything, applies what comes
-//! after it, and notices a gap.
+//! What a node is told, against an agent that does as engines do: it takes the first set for
+//! everything, applies what comes after it, and notices a gap.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,10 @@
 //! The brake on mass failure. Pure: the time is a parameter.
 //!
-//! When a few nodes fall silent, they have failed, and their tasks start elsewhere at once. When many do so together, the
-//! cause is more often a switch, a bad release or the leader's own network. The containers then still run, and starting
-//! all of them again would overload the nodes that are left. So only a limited number of nodes may be declared down at once, and the
-//! others follow slowly. Until then they are unknown, and keep their tasks.
+//! When a few nodes fall silent, they have failed, and their tasks start elsewhere at once. When
+//! many do so together, the cause is more often a switch, a bad release or the leader's own
+//! network. The containers then still run, and starting all of them again would overload the nodes
+//! that are left. So only a limited number of nodes may be declared down at once, and the others
+//! follow slowly. Until then they are unknown, and keep their tasks.
 
 use std::{fmt, ops::Range, time::Duration};
 
@@ -11,15 +12,18 @@ use skep_proto::lost_nodes::LostNodeLimits;
 
 use super::timing::RECONNECT_TIMEOUT;
 
-/// Up to this many silent nodes are no mass failure, unless they are all nodes: restarting their tasks overloads nothing.
+/// Up to this many silent nodes are no mass failure, unless they are all nodes: restarting their
+/// tasks overloads nothing.
 const FEW_MAX: usize = 10;
-/// With at least this many nodes, the silence of all of them is more likely a fault of the leader's network.
+/// With at least this many nodes, the silence of all of them is more likely a fault of the leader's
+/// network.
 const ALL_MIN: usize = 3;
 /// While most nodes are silent, the rate of declaring them down is divided by this.
 const MOST_SLOWDOWN: f64 = 10.0;
 /// The minimum rate, in nodes a minute, so that any swarm repairs itself in the end.
 const PER_MINUTE_MIN: f64 = 1.0;
-/// If this many nodes are silent and as many have just reconnected, the silent ones are probably queued behind them.
+/// If this many nodes are silent and as many have just reconnected, the silent ones are probably
+/// queued behind them.
 const RECONNECTING_MIN: usize = 30;
 /// Timeout for waiting for them, because some nodes may reconnect all the time.
 const RECONNECTING_TIMEOUT: Duration = Duration::from_secs(10 * 60);
@@ -74,15 +78,16 @@ impl fmt::Display for Hold {
 /// Counts what may still be declared down.
 #[derive(Debug, Default)]
 pub struct Brake {
-    /// Nodes that may be declared down now, and when that was computed. `None` before the first loss.
+    /// Nodes that may be declared down now, and when that was computed. `None` before the first
+    /// loss.
     allowance: Option<(f64, Duration)>,
     /// Since when many nodes are coming back, and when the last of them are back.
     returning: Range<Duration>,
 }
 
 impl Brake {
-    /// How many of the silent nodes may be declared down at `now`, and why no more. Report with [`lost`](Self::lost) how
-    /// many were.
+    /// How many of the silent nodes may be declared down at `now`, and why no more. Report with
+    /// [`lost`](Self::lost) how many were.
     pub fn allows(
         &mut self,
         now: Duration,

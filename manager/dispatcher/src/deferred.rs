@@ -1,9 +1,10 @@
 //! Defers single containers until their node knows its load balancer.
 //!
-//! A node has a load balancer address in each overlay network of its tasks. The address arrives with the session, the
-//! tasks with another stream, and an engine may process them in any order. For containers of services it waits for
-//! the address. A single container without it is rejected for good, and its `docker run` hangs until it gives up
-//! after 20 s. So such a task is deferred for a moment.
+//! A node has a load balancer address in each overlay network of its tasks. The address arrives
+//! with the session, the tasks with another stream, and an engine may process them in any order.
+//! For containers of services it waits for the address. A single container without it is rejected
+//! for good, and its `docker run` hangs until it gives up after 20 s. So such a task is deferred
+//! for a moment.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -55,8 +56,8 @@ impl DeferredTasks {
         DeferredTasks { session, since: HashMap::new() }
     }
 
-    /// Whether to defer the task. Ask again in a moment. The delay is limited, because a full network has no load
-    /// balancer address to wait for.
+    /// Whether to defer the task. Ask again in a moment. The delay is limited, because a full
+    /// network has no load balancer address to wait for.
     pub fn defers(&mut self, id: TaskId, task: &Task) -> bool {
         if !is_attachment(task) {
             return false;

@@ -32,8 +32,9 @@ struct Use {
 }
 
 impl Dependencies {
-    /// Adds the references of a task or volume, and returns what the node does not have yet. Missing objects, and
-    /// secrets whose data a driver has, are left out; the node reports the error.
+    /// Adds the references of a task or volume, and returns what the node does not have yet.
+    /// Missing objects, and secrets whose data a driver has, are left out; the node reports the
+    /// error.
     pub fn take(&mut self, tables: &Tables, user: Id, wanted: Vec<Dependency>) -> Vec<Item> {
         if wanted.is_empty() || self.users.contains_key(&user) {
             return Vec::new();

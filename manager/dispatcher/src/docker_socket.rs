@@ -1,7 +1,9 @@
-//! Gives tasks on a paired manager the daemon's socket where they mount Docker's. The engine is a worker, so its own socket
-//! refuses swarm calls. Only the assignment changes: the stored spec stays as it was written.
+//! Gives tasks on a paired manager the daemon's socket where they mount Docker's. The engine is a
+//! worker, so its own socket refuses swarm calls. Only the assignment changes: the stored spec
+//! stays as it was written.
 //!
-//! A task that is limited to discovery gets that socket on every node. Where there is none, its engine rejects the task.
+//! A task that is limited to discovery gets that socket on every node. Where there is none, its
+//! engine rejects the task.
 
 use skep_objects::api_role;
 use skep_proto::{

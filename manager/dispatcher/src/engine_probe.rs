@@ -1,10 +1,11 @@
 //! Probes silent engines to find out whether they are alive.
 //!
-//! An engine that has closed its connection, or whose heartbeat is missing, is probed at once: a Docker Engine listens on its
-//! gossip port for as long as it runs. If that port does not answer either, the session expires
-//! at once. That counts only for engines whose port answered this leader before, because a firewall may be in between.
-//! An engine that does answer has the full grace. A refused connection is waited for longer than silence: it comes at once,
-//! also from a firewall or while the engine restarts, and containers outlive their engine.
+//! An engine that has closed its connection, or whose heartbeat is missing, is probed at once: a
+//! Docker Engine listens on its gossip port for as long as it runs. If that port does not answer
+//! either, the session expires at once. That counts only for engines whose port answered this
+//! leader before, because a firewall may be in between. An engine that does answer has the full
+//! grace. A refused connection is waited for longer than silence: it comes at once, also from a
+//! firewall or while the engine restarts, and containers outlive their engine.
 
 use std::{
     io::ErrorKind,
@@ -36,15 +37,16 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// New engines whose port is tried each second.
 const FIRST_PROBES_MAX: usize = 20;
-/// Maximum concurrent probes. More silent engines are a mass failure, which the brake delays anyway.
+/// Maximum concurrent probes. More silent engines are a mass failure, which the brake delays
+/// anyway.
 const PROBES_MAX: usize = 64;
 
 /// What is known of an engine's gossip port.
 #[derive(Debug)]
 pub struct EnginePort(AtomicU8);
 
-/// An engine opens the port only when it has the keys from the first message of its session. Its first heartbeat comes
-/// before that, and the second one long after.
+/// An engine opens the port only when it has the keys from the first message of its session. Its
+/// first heartbeat comes before that, and the second one long after.
 const NEW: u8 = 0;
 const HEARD_ONCE: u8 = 1;
 const UNTRIED: u8 = 2;
@@ -120,7 +122,8 @@ async fn ask(leadership: &Leadership, session: Arc<Session>, is_new: bool) {
             return session.port.set(ANSWERED);
         }
         match probe_port(addr).await {
-            // It is alive, and gets the full grace period. It may still fail in that time, so it is probed again.
+            // It is alive, and gets the full grace period. It may still fail in that time, so it is
+            // probed again.
             Answer::Open => return session.port.set(ANSWERED),
             Answer::Silence if attempt >= ATTEMPTS => break,
             Answer::Silence | Answer::Refused => {}

@@ -1,5 +1,5 @@
-//! Distributes changes of the store to the sessions. One watcher serves all, so an event costs only the sessions that
-//! it concerns.
+//! Distributes changes of the store to the sessions. One watcher serves all, so an event costs only
+//! the sessions that it concerns.
 
 use std::sync::Arc;
 
@@ -81,8 +81,8 @@ pub(super) fn dispatch_event(leadership: &Leadership, event: &Event) {
     }
 }
 
-/// The nodes to notify of a task's change. A node's own report is not sent back to it, but the end of a task releases its
-/// secrets and configs.
+/// The nodes to notify of a task's change. A node's own report is not sent back to it, but the end
+/// of a task releases its secrets and configs.
 pub(super) fn affected_nodes<'a>(
     old: Option<&'a Task>,
     new: Option<&'a Task>,
@@ -109,8 +109,8 @@ pub(super) fn affected_nodes<'a>(
     first.into_iter().chain(second).map(|(task, task_change)| (task.node_id.as_str(), task_change))
 }
 
-/// Whether two versions of a task differ only in status and version. Destructured, so that nothing is copied and no
-/// new field is forgotten.
+/// Whether two versions of a task differ only in status and version. Destructured, so that nothing
+/// is copied and no new field is forgotten.
 fn same_but_status(a: &Task, b: &Task) -> bool {
     let Task {
         id,

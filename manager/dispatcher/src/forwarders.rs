@@ -1,7 +1,7 @@
 //! More time for nodes whose sessions pass through a manager that the leader cannot reach reliably.
 //!
-//! Their heartbeats are lost on that link, and they need several attempts to find another manager. A dead engine is still
-//! noticed early, on its gossip port.
+//! Their heartbeats are lost on that link, and they need several attempts to find another manager.
+//! A dead engine is still noticed early, on its gossip port.
 
 use std::{collections::HashMap, time::Duration};
 

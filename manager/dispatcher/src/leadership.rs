@@ -66,7 +66,8 @@ pub(super) struct Leadership {
     pub listening_time: ListeningTime,
     /// The heartbeat period when the leadership began.
     pub first_period: Duration,
-    /// See [`DispatcherService::set_duplicate_swarm`](super::DispatcherService::set_duplicate_swarm).
+    /// See
+    /// [`DispatcherService::set_duplicate_swarm`](super::DispatcherService::set_duplicate_swarm).
     pub has_duplicate_swarm: AtomicBool,
     began: Instant,
     registrations: Mutex<HashMap<NodeId, Registrations>>,
@@ -78,7 +79,8 @@ pub(super) struct Leadership {
 }
 
 impl Leadership {
-    /// Starts from the store: nodes are unknown until they register, except for those that are down.
+    /// Starts from the store: nodes are unknown until they register, except for those that are
+    /// down.
     pub fn begin(config: &DispatcherConfig) -> (Arc<Leadership>, mpsc::Receiver<NodeWrite>) {
         let (writes, queue) = mpsc::channel(NODE_WRITES_QUEUED_MAX);
         let view = config.store.view();
@@ -139,7 +141,8 @@ impl Leadership {
         self.period_ms.store(period_ms, Ordering::Relaxed);
     }
 
-    /// Registers a node. When this returns, the store has the node as ready, and an earlier session has ended.
+    /// Registers a node. When this returns, the store has the node as ready, and an earlier session
+    /// has ended.
     pub async fn register(
         &self,
         node: NodeId,
@@ -177,7 +180,8 @@ impl Leadership {
         self.unless_over(self.open_session(node, has_engine))
     }
 
-    /// Refuses a node that may work for a second swarm with the same ID. Assignments from here would stop its tasks.
+    /// Refuses a node that may work for a second swarm with the same ID. Assignments from here
+    /// would stop its tasks.
     fn check_duplicate_swarm(&self, node: &Node) -> Result<(), Status> {
         let is_ready = node.status.as_ref().is_some_and(|status| status.state() == State::Ready);
         let is_new = node.description.is_none() || node.id == self.own_node;
@@ -189,8 +193,8 @@ impl Leadership {
         Ok(())
     }
 
-    /// Opens a session. A node that gave up its call may register twice at the same time, so the session that is open and
-    /// the one whose heartbeats are watched must change together.
+    /// Opens a session. A node that gave up its call may register twice at the same time, so the
+    /// session that is open and the one whose heartbeats are watched must change together.
     fn open_session(&self, node: NodeId, has_engine: bool) -> Arc<Session> {
         let (now, period) = (self.listened(), self.period());
         let heartbeat =
@@ -205,8 +209,8 @@ impl Leadership {
 
     /// The node's session with this ID, which an earlier leader opened.
     ///
-    /// That shows only that the node is still connected to a manager. Until its next heartbeat it has the deadline of the
-    /// nodes that have not registered.
+    /// That shows only that the node is still connected to a manager. Until its next heartbeat it
+    /// has the deadline of the nodes that have not registered.
     pub fn resume(&self, node: NodeId, id: &str) -> Result<Arc<Session>, Status> {
         let view = self.store.view();
         let stored = view.get::<Node>(&node).ok_or(End::NotRegistered)?;
@@ -255,8 +259,8 @@ impl Leadership {
         Ok(session)
     }
 
-    /// The node's session; `None` if it may be waiting for its turn to resume one. If its call were refused, it would
-    /// connect again.
+    /// The node's session; `None` if it may be waiting for its turn to resume one. If its call were
+    /// refused, it would connect again.
     pub fn session_or_former(
         &self,
         node: &NodeId,
@@ -289,8 +293,8 @@ impl Leadership {
         Ok(period)
     }
 
-    /// Writes a change of a node and waits for the commit. Without a change it only confirms that this manager still
-    /// leads and has all acknowledged writes.
+    /// Writes a change of a node and waits for the commit. Without a change it only confirms that
+    /// this manager still leads and has all acknowledged writes.
     pub async fn write(&self, node: NodeId, change: Option<NodeChange>) -> Result<(), WriteError> {
         let (done, result) = oneshot::channel();
         let write = NodeWrite { node, change, done: Some(done) };

@@ -1,15 +1,15 @@
-//! The dispatcher serves the workers: sessions, heartbeats, assignments and status reports. It also tracks which
-//! nodes are alive.
+//! The dispatcher serves the workers: sessions, heartbeats, assignments and status reports. It also
+//! tracks which nodes are alive.
 //!
-//! The service works while [`run`] is running, which is while this manager leads. Otherwise every call fails with
-//! "dispatcher is stopped". Pure modules decide: `liveness` (expired nodes), `node_state` (changes of node objects),
-//! `session_message`, `assignment_set` (what a node runs), `status_reports` (accepted reports) and `timing` (periods
-//! and limits).
+//! The service works while [`run`] is running, which is while this manager leads. Otherwise every
+//! call fails with "dispatcher is stopped". Pure modules decide: `liveness` (expired nodes),
+//! `node_state` (changes of node objects), `session_message`, `assignment_set` (what a node runs),
+//! `status_reports` (accepted reports) and `timing` (periods and limits).
 //!
-//! An idle node costs one heartbeat, which only moves a deadline in memory. A change of an object is read once, by
-//! `fan_out`, and queued for the sessions that it concerns (`assignment_queue`). Bursts are combined into few
-//! messages (`assignment_stream`). Single containers wait until their node knows its load balancer (`deferred`).
-//! Concurrent registrations share log entries.
+//! An idle node costs one heartbeat, which only moves a deadline in memory. A change of an object
+//! is read once, by `fan_out`, and queued for the sessions that it concerns (`assignment_queue`).
+//! Bursts are combined into few messages (`assignment_stream`). Single containers wait until their
+//! node knows its load balancer (`deferred`). Concurrent registrations share log entries.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -86,8 +86,8 @@ pub struct DispatcherConfig {
     pub metrics: DispatcherMetrics,
 }
 
-/// The services Dispatcher and Sessions. Cheap to clone; clones are one dispatcher. Expects the [`skep_api::Caller`] of each request
-/// in its extensions.
+/// The services Dispatcher and Sessions. Cheap to clone; clones are one dispatcher. Expects the
+/// [`skep_api::Caller`] of each request in its extensions.
 #[derive(Clone)]
 pub struct DispatcherService {
     inner: Arc<Inner>,
@@ -120,7 +120,8 @@ impl DispatcherService {
         self.inner.leadership.load().as_ref().map_or(0, |leadership| leadership.sessions.len())
     }
 
-    /// While another swarm has this one's ID, nodes that are not ready here are refused: they work for that one.
+    /// While another swarm has this one's ID, nodes that are not ready here are refused: they work
+    /// for that one.
     pub fn set_duplicate_swarm(&self, has_duplicate_swarm: bool) {
         if let Ok(leadership) = self.leadership() {
             leadership.has_duplicate_swarm.store(has_duplicate_swarm, Ordering::Relaxed);
@@ -132,8 +133,8 @@ impl DispatcherService {
         leadership.ok_or_else(|| Status::aborted("dispatcher is stopped"))
     }
 
-    /// Like [`leadership`](Self::leadership), but waits for a new leader to start serving. A refused node would back
-    /// off for longer.
+    /// Like [`leadership`](Self::leadership), but waits for a new leader to start serving. A
+    /// refused node would back off for longer.
     async fn leadership_soon(&self) -> Result<Arc<Leadership>, Status> {
         if let Ok(leadership) = self.leadership() {
             return Ok(leadership);
@@ -156,13 +157,15 @@ impl DispatcherService {
     }
 }
 
-/// Serves nodes while this manager leads. Start it after everything up to the election is applied. Never returns.
-/// When it is dropped all sessions end here. The next leader resumes them, or their nodes register again.
+/// Serves nodes while this manager leads. Start it after everything up to the election is applied.
+/// Never returns. When it is dropped all sessions end here. The next leader resumes them, or their
+/// nodes register again.
 ///
-/// Their state is not recorded then. The next leader knows within seconds which nodes are up, and two writes per node
-/// at every change of leader would add nothing.
+/// Their state is not recorded then. The next leader knows within seconds which nodes are up, and
+/// two writes per node at every change of leader would add nothing.
 pub fn run(dispatcher: DispatcherService) -> impl Future<Output = ()> {
-    // Not in the future: leaderships must begin in the order of the calls, whichever tasks run them.
+    // Not in the future: leaderships must begin in the order of the calls, whichever tasks run
+    // them.
     let seed = dispatcher.inner.next_seed.fetch_add(1, Ordering::Relaxed);
     let config = DispatcherConfig { seed, ..dispatcher.inner.config.clone() };
     let (leadership, queue) = Leadership::begin(&config);

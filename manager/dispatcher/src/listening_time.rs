@@ -1,7 +1,8 @@
 //! The time in which the leader could receive heartbeats. Pure.
 //!
-//! A leader that is overloaded or suspended does not read the heartbeats in its sockets. That must not count against its
-//! nodes, so their deadlines use a separate clock, which stops while the leader stalls.
+//! A leader that is overloaded or suspended does not read the heartbeats in its sockets. That must
+//! not count against its nodes, so their deadlines use a separate clock, which stops while the
+//! leader stalls.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -40,7 +41,8 @@ pub enum SweepTiming {
     OnTime,
     /// The leader stalled, so no node expires in this sweep.
     Stalled,
-    /// It stalled for so long that the calls of its nodes timed out, and they have to register again.
+    /// It stalled for so long that the calls of its nodes timed out, and they have to register
+    /// again.
     LostSessions,
 }
 
@@ -51,8 +53,8 @@ pub struct StallDetector {
 }
 
 impl StallDetector {
-    /// Counts the time since the last sweep: `steady` by the monotonic clock, `wall` by the system clock, which also advances
-    /// while the machine is suspended.
+    /// Counts the time since the last sweep: `steady` by the monotonic clock, `wall` by the system
+    /// clock, which also advances while the machine is suspended.
     pub fn sweep(&mut self, time: &ListeningTime, steady: Duration, wall: Duration) -> SweepTiming {
         let delay = steady.max(wall).saturating_sub(SWEEP_INTERVAL);
         if delay <= STALL_THRESHOLD {

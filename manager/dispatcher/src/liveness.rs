@@ -1,9 +1,9 @@
 //! Liveness of nodes. Pure: the time is a parameter, and stops while the leader stalls
 //! (`listening_time`).
 //!
-//! A heartbeat only moves the deadline in its session's [`HeartbeatDeadline`]. The queue notices that when the old
-//! deadline expires, and reschedules. So an idle node costs one queue entry per grace period, and a heartbeat costs
-//! none.
+//! A heartbeat only moves the deadline in its session's [`HeartbeatDeadline`]. The queue notices
+//! that when the old deadline expires, and reschedules. So an idle node costs one queue entry per
+//! grace period, and a heartbeat costs none.
 //!
 //! A node whose deadline has expired is silent. The [`Brake`] decides when it is declared down.
 
@@ -34,8 +34,8 @@ use super::{
 
 /// How often nodes that the brake holds are looked at again. Each time, all nodes are counted.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
-/// After an extension for reconnecting nodes, there is none for this many times its duration. So flapping nodes delay the
-/// detection of failures for at most a third of the time.
+/// After an extension for reconnecting nodes, there is none for this many times its duration. So
+/// flapping nodes delay the detection of failures for at most a third of the time.
 const EXTENSION_COOLDOWN_FACTOR: u32 = 2;
 
 /// When a session's next heartbeat is missing, and when the session expires without one.
@@ -64,7 +64,8 @@ impl HeartbeatDeadline {
         self.overdue_ms.store(millis(now), Ordering::Relaxed);
     }
 
-    /// The session lasts for at least `grace` after a heartbeat is missing, unless its node is known to be gone.
+    /// The session lasts for at least `grace` after a heartbeat is missing, unless its node is
+    /// known to be gone.
     pub fn prolong(&self, grace: Duration) {
         let overdue = self.overdue_ms.load(Ordering::Relaxed);
         if self.deadline() > overdue {
@@ -178,7 +179,8 @@ impl Liveness {
 
     /// The node is registering, and is silent unless it succeeds within `grace`.
     pub fn registering(&mut self, node: NodeId, now: Duration, grace: Duration) {
-        // If one node reconnects after a mass failure, others are likely to follow, so they get time for it.
+        // If one node reconnects after a mass failure, others are likely to follow, so they get
+        // time for it.
         if self.is_silent(&node) && now >= self.next_extension {
             let returned = now + reconnect_timeout(self.silent.len());
             self.extend_deadlines(returned);
@@ -229,7 +231,8 @@ impl Liveness {
         self.nodes.remove(node);
     }
 
-    /// No deadline expires before `until`, so that nodes that lost their sessions have time to reconnect.
+    /// No deadline expires before `until`, so that nodes that lost their sessions have time to
+    /// reconnect.
     pub fn extend_deadlines(&mut self, until: Duration) {
         self.extended_until = self.extended_until.max(until);
     }
@@ -378,7 +381,8 @@ impl Liveness {
             self.nodes.get(&node).map_or((true, 0), |was| (was.runs_tasks, was.reconnected_until));
         self.nodes
             .insert(node, Watched { state, queued_as: self.queued, runs_tasks, reconnected_until });
-        // Registering again and again leaves stale entries of far deadlines behind: never more than nodes.
+        // Registering again and again leaves stale entries of far deadlines behind: never more than
+        // nodes.
         if self.queue.len() > 2 * self.nodes.len() + 64 {
             let nodes = &self.nodes;
             self.queue.retain(|Reverse((_, number, node))| {

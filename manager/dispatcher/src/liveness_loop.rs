@@ -24,7 +24,8 @@ use super::{
 
 /// Handles expired nodes.
 ///
-/// Time in which the leader stalled does not count, and no node expires while the leader has no quorum.
+/// Time in which the leader stalled does not count, and no node expires while the leader has no
+/// quorum.
 pub(super) async fn sweep(leadership: &Leadership) {
     let mut ticks = interval(SWEEP_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -87,8 +88,8 @@ pub(super) async fn record_unknown(leadership: &Leadership) {
     }
 }
 
-/// Ends resumed sessions whose first heartbeat is missing. Their nodes may have been lost with the last leader. Or it gave
-/// them a longer period; then they register again.
+/// Ends resumed sessions whose first heartbeat is missing. Their nodes may have been lost with the
+/// last leader. Or it gave them a longer period; then they register again.
 pub(super) async fn end_unconfirmed(leadership: &Leadership) {
     let mut unconfirmed = Vec::new();
     while !unconfirmed.is_empty()

@@ -1,4 +1,5 @@
-//! The Docker Engine on a manager's machine. It needs the gossip port, which the manager has until then.
+//! The Docker Engine on a manager's machine. It needs the gossip port, which the manager has until
+//! then.
 
 use std::net::IpAddr;
 

@@ -64,7 +64,8 @@ pub fn changed(node: &Node, change: &NodeChange) -> Option<Node> {
     Some(Node { status: Some(status), description, ..node.clone() })
 }
 
-/// The task as orphaned, because its node has been down for too long. `None` if the task is not on a worker.
+/// The task as orphaned, because its node has been down for too long. `None` if the task is not on
+/// a worker.
 pub fn orphaned(task: &Task) -> Option<Task> {
     is_on_worker(task).then(|| {
         let mut task = task.clone();

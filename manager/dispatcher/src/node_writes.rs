@@ -1,5 +1,5 @@
-//! Writes the states of nodes. Queued writes are combined, so ten thousand registrations take some tens of log
-//! entries. A single write has no delay.
+//! Writes the states of nodes. Queued writes are combined, so ten thousand registrations take some
+//! tens of log entries. A single write has no delay.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,10 +17,12 @@ use super::{
     timing::NODE_WRITES_BATCH_MAX,
 };
 
-/// Delay before a refused write is retried, until the store accepts proposals again or leadership ends.
+/// Delay before a refused write is retried, until the store accepts proposals again or leadership
+/// ends.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// How long a burst of writes is gathered: short compared with a round trip and an fsync, and enough for hundreds to arrive.
+/// How long a burst of writes is gathered: short compared with a round trip and an fsync, and
+/// enough for hundreds to arrive.
 const GATHER_DELAY: Duration = Duration::from_millis(10);
 
 /// A change of a node to write.
@@ -29,7 +31,8 @@ pub(super) struct NodeWrite {
     pub node: NodeId,
     /// `None` only confirms the leadership.
     pub change: Option<NodeChange>,
-    /// Receives the result. Without a receiver the write is retried until it succeeds or is obsolete.
+    /// Receives the result. Without a receiver the write is retried until it succeeds or is
+    /// obsolete.
     pub done: Option<oneshot::Sender<Result<(), WriteError>>>,
 }
 

@@ -1,8 +1,10 @@
-//! Limits the rate of assignment messages, so that a burst takes a bounded share of the leader's CPU.
+//! Limits the rate of assignment messages, so that a burst takes a bounded share of the leader's
+//! CPU.
 //!
-//! A single change is sent at once. In a burst that would send each node a message for its first task and others for the
-//! rest. So the more nodes have changes, the longer those of each are gathered, and the messages are spread over time.
-//! Only the first messages after a pause of all nodes are sent at once.
+//! A single change is sent at once. In a burst that would send each node a message for its first
+//! task and others for the rest. So the more nodes have changes, the longer those of each are
+//! gathered, and the messages are spread over time. Only the first messages after a pause of all
+//! nodes are sent at once.
 
 use std::{
     sync::{
@@ -16,13 +18,14 @@ use parking_lot::Mutex;
 
 use super::timing::time_for;
 
-/// Maximum number of assignment messages a second, over all sessions. Each costs the leader about 40 µs, and as much
-/// again for the status report that follows, so a burst takes at most a third of a core.
+/// Maximum number of assignment messages a second, over all sessions. Each costs the leader about
+/// 40 µs, and as much again for the status report that follows, so a burst takes at most a third of
+/// a core.
 const MESSAGES_PER_SECOND: u32 = 4_000;
 /// Messages that may be sent at once after a pause.
 const BURST_MESSAGES: u32 = 200;
-/// Minimum time between two messages to one node: short compared with a round trip and an fsync, and enough to find the tasks
-/// of one decision of the scheduler together.
+/// Minimum time between two messages to one node: short compared with a round trip and an fsync,
+/// and enough to find the tasks of one decision of the scheduler together.
 const MESSAGE_INTERVAL_MIN: Duration = Duration::from_millis(5);
 
 /// Time without a message after which the next changes begin a burst.
@@ -41,8 +44,8 @@ impl MessageRate {
         &self.waiting
     }
 
-    /// Until when to gather a node's changes: as long as it takes to send all waiting nodes a message. Ask again then,
-    /// because there may be more by that time.
+    /// Until when to gather a node's changes: as long as it takes to send all waiting nodes a
+    /// message. Ask again then, because there may be more by that time.
     pub fn gather_until(&self, first_change: Duration, last_message: Duration) -> Duration {
         let others = self.waiting.count().saturating_sub(1);
         let begins_burst = others < BURST_MESSAGES as usize

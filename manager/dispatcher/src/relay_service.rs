@@ -1,4 +1,5 @@
-//! The gRPC service for the relays of the managers, which keep the sessions of their workers through a change of leader.
+//! The gRPC service for the relays of the managers, which keep the sessions of their workers
+//! through a change of leader.
 
 use skep_api::OnDisconnect;
 use skep_proto::{

@@ -1,8 +1,9 @@
 //! Writes the status reports of nodes.
 //!
-//! A starting task passes through half a dozen states within milliseconds. Transient states are delayed and combined
-//! into one write. Stable states are written almost at once, because the control loops and users wait for them.
-//! Several writes are in flight; each reads the head of the store, which includes the earlier ones.
+//! A starting task passes through half a dozen states within milliseconds. Transient states are
+//! delayed and combined into one write. Stable states are written almost at once, because the
+//! control loops and users wait for them. Several writes are in flight; each reads the head of the
+//! store, which includes the earlier ones.
 
 use std::{sync::Arc, time::Duration};
 

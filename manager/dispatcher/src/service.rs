@@ -79,15 +79,15 @@ impl Dispatcher for DispatcherService {
         for update in updates {
             let (Ok(id), Some(status)) = (update.task_id.parse(), update.status) else { continue };
             let Some(task) = view.get::<Task>(&id) else { continue };
-            // After a restore, a task that the worker has run may be another node's. If the report were refused, the
-            // worker would end its session and repeat it for ever.
+            // After a restore, a task that the worker has run may be another node's. If the report
+            // were refused, the worker would end its session and repeat it for ever.
             if task.node_id != node.as_str() {
                 foreign += 1;
                 unassigned.extend(task.node_id.is_empty().then_some(id));
                 continue;
             }
-            // States are compared by number, so an unknown one could never be overtaken. The rest of the report is
-            // accepted, because a newer engine would otherwise repeat it for ever.
+            // States are compared by number, so an unknown one could never be overtaken. The rest
+            // of the report is accepted, because a newer engine would otherwise repeat it for ever.
             if TaskState::try_from(status.state).is_err() {
                 tracing::warn!(%node, task = %id, state = status.state, "a node reports a state that is not known here");
                 continue;
@@ -173,8 +173,9 @@ pub fn calling_node<T>(request: &Request<T>) -> Result<(NodeId, String), Status>
     Ok((node, caller.remote_ip().map(|ip| ip.to_string()).unwrap_or_default()))
 }
 
-/// Removes reported tasks that have no node, so that they are replaced. Such a task has run in a history that a restore
-/// has dropped. If it were assigned to its worker again, that would neither start it nor report it once more.
+/// Removes reported tasks that have no node, so that they are replaced. Such a task has run in a
+/// history that a restore has dropped. If it were assigned to its worker again, that would neither
+/// start it nor report it once more.
 async fn remove_unassigned(store: &Store, tasks: &[TaskId]) -> Result<(), Status> {
     let removed = store.update(|tx| {
         for id in tasks {

@@ -16,7 +16,8 @@ pub struct ClusterInfo {
     pub managers: Vec<WeightedPeer>,
     /// The network keys. Stock engines need at least two of each subsystem.
     pub keys: Vec<EncryptionKey>,
-    /// The root certificates in PEM, byte for byte as stored: the join token's digest is over these bytes.
+    /// The root certificates in PEM, byte for byte as stored: the join token's digest is over these
+    /// bytes.
     pub root_ca: Bytes,
 }
 

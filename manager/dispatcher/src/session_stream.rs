@@ -28,8 +28,8 @@ struct SessionStream {
     over: Option<End>,
 }
 
-/// A session's messages: one at once, and one whenever the node object, the managers, the keys or the root changed; at
-/// last the reason why it ended.
+/// A session's messages: one at once, and one whenever the node object, the managers, the keys or
+/// the root changed; at last the reason why it ended.
 pub(super) fn session(
     leadership: Arc<Leadership>,
     session: Arc<Session>,

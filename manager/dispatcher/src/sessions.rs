@@ -139,8 +139,8 @@ impl Sessions {
         }
     }
 
-    /// The node's session, if it has this id. The errors are SwarmKit's: `NotFound` without a session,
-    /// `InvalidArgument` for another one.
+    /// The node's session, if it has this id. The errors are SwarmKit's: `NotFound` without a
+    /// session, `InvalidArgument` for another one.
     pub fn check(&self, node: &NodeId, session: &str) -> Result<Arc<Session>, Status> {
         match self.by_node.get(node) {
             None => Err(End::NotRegistered.into()),

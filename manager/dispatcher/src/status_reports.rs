@@ -9,11 +9,12 @@ use skep_proto::{
     swarmkit::{Task, TaskState, TaskStatus, Volume, volume_publish_status::State},
 };
 
-/// Maximum length of a stored status text. An engine's error takes a line or two. Longer texts are truncated, because
-/// every manager stores them.
+/// Maximum length of a stored status text. An engine's error takes a line or two. Longer texts are
+/// truncated, because every manager stores them.
 pub const STATUS_TEXT_BYTES_MAX: usize = 8 << 10;
 
-/// Reports that are not written yet. Only the latest state of a task is kept, which bounds their number.
+/// Reports that are not written yet. Only the latest state of a task is kept, which bounds their
+/// number.
 #[derive(Debug, Default)]
 pub struct Reports {
     /// Tasks in a transient state: another report will follow soon.
@@ -103,8 +104,8 @@ fn take_some(from: &mut HashMap<TaskId, TaskStatus>, most: usize) -> Vec<(TaskId
     some.into_iter().filter_map(|task| from.remove_entry(&task)).collect()
 }
 
-/// A worker that has lost its tasks reports them as failed, also one whose completion is just being written. Its job must not
-/// run again.
+/// A worker that has lost its tasks reports them as failed, also one whose completion is just being
+/// written. Its job must not run again.
 fn undoes_completion(old: &TaskStatus, new: &TaskStatus) -> bool {
     old.state() == TaskState::Complete && new.state() != TaskState::Complete
 }

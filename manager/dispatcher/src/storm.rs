@@ -1,7 +1,7 @@
 //! Detects a reconnect storm: hundreds of nodes register, as after a change of leader. Pure.
 //!
-//! During a storm sessions go before assignments, and no node counts as silent: it may be waiting for its turn at some
-//! manager.
+//! During a storm sessions go before assignments, and no node counts as silent: it may be waiting
+//! for its turn at some manager.
 
 use std::time::Duration;
 

@@ -9,35 +9,40 @@ use skep_objects::cluster::DEFAULT_HEARTBEAT_PERIOD;
 pub const HEARTBEAT_JITTER: Duration = Duration::from_millis(500);
 /// A node is lost after this many periods without a heartbeat.
 pub const GRACE_PERIODS: u32 = 3;
-/// After a change of leader nodes get twice the grace: they must first notice, and find the new one.
+/// After a change of leader nodes get twice the grace: they must first notice, and find the new
+/// one.
 pub const UNKNOWN_GRACE_PERIODS: u32 = 2 * GRACE_PERIODS;
-/// Heartbeats of all nodes together in a second. Beyond, the period grows with the number of nodes. Each costs the leader
-/// less than 100 µs, so all together take a twentieth of a core at most.
+/// Heartbeats of all nodes together in a second. Beyond, the period grows with the number of nodes.
+/// Each costs the leader less than 100 µs, so all together take a twentieth of a core at most.
 pub const HEARTBEATS_PER_SECOND_MAX: u32 = 500;
-/// Heartbeats are due at multiples of this, so that many arrive together: one after the other, each costs half as much as
-/// alone. Short enough for the next slot to be far from the end of the grace.
+/// Heartbeats are due at multiples of this, so that many arrive together: one after the other, each
+/// costs half as much as alone. Short enough for the next slot to be far from the end of the grace.
 pub const HEARTBEAT_SLOT: Duration = Duration::from_millis(250);
-/// The same for long periods, when there are so many nodes that none of them is in the processor's cache.
+/// The same for long periods, when there are so many nodes that none of them is in the processor's
+/// cache.
 pub const LONG_HEARTBEAT_SLOT: Duration = Duration::from_secs(1);
 /// A heartbeat that is delayed by more than this, or by half a period, is missing.
 pub const HEARTBEAT_TOLERANCE: Duration = Duration::from_secs(2);
 /// How long a node that was declared down counts as part of one mass failure.
 pub const RECENT_LOSS_WINDOW: Duration = Duration::from_secs(10 * 60);
-/// How long nodes wait for an answer (SwarmKit's agents 5 s). Then they give up their session, and register again.
+/// How long nodes wait for an answer (SwarmKit's agents 5 s). Then they give up their session, and
+/// register again.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long a few nodes need to reconnect after losing their sessions: a call's timeout and their longest backoff.
+/// How long a few nodes need to reconnect after losing their sessions: a call's timeout and their
+/// longest backoff.
 pub const RECONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Registrations that two cores handle in a second, at the least.
 pub const REGISTRATIONS_PER_SECOND: u32 = 1_000;
 /// How long a session's first assignments wait for the end of a reconnect storm.
 pub const STORM_WAIT_TIMEOUT: Duration = Duration::from_secs(20);
-/// For this many heartbeat periods a new leader resumes the sessions of the last one, and answers calls in them. A node that
-/// is refused one period later still has half of its grace.
+/// For this many heartbeat periods a new leader resumes the sessions of the last one, and answers
+/// calls in them. A node that is refused one period later still has half of its grace.
 pub const FORMER_SESSION_PERIODS: u32 = 2;
 /// Timeout of the quorum check before a sweep. Without a quorum no node expires.
 pub const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a new leader waits before it records that a node's state is not known. Most nodes are back by then, and
-/// each of those costs no write. The grace period still starts with the leadership. More nodes take longer.
+/// How long a new leader waits before it records that a node's state is not known. Most nodes are
+/// back by then, and each of those costs no write. The grace period still starts with the
+/// leadership. More nodes take longer.
 pub const UNKNOWN_RECORD_DELAY: Duration = Duration::from_secs(2);
 /// A node may register this often …
 pub const REGISTRATIONS_MAX: u32 = 3;
@@ -45,39 +50,43 @@ pub const REGISTRATIONS_MAX: u32 = 3;
 pub const REGISTRATION_WINDOW: Duration = Duration::from_secs(8);
 /// How long a node is down before its tasks are orphaned.
 pub const ORPHANED_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
-/// How often expired nodes are looked for: far below the shortest sensible grace, and cheap on an idle machine.
+/// How often expired nodes are looked for: far below the shortest sensible grace, and cheap on an
+/// idle machine.
 pub const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
-/// How long reports of transient states are delayed, to combine several into one write (SwarmKit delays all reports
-/// as long).
+/// How long reports of transient states are delayed, to combine several into one write (SwarmKit
+/// delays all reports as long).
 pub const TRANSIENT_STATUS_DELAY: Duration = Duration::from_millis(100);
-/// Minimum time between two writes of stable states. Not noticeable, and enough to share log entries at thousands of
-/// tasks a second.
+/// Minimum time between two writes of stable states. Not noticeable, and enough to share log
+/// entries at thousands of tasks a second.
 pub const STATUS_WRITE_INTERVAL: Duration = Duration::from_millis(10);
 /// Tasks per write: one log entry, so that writes keep the order of the reports.
 pub const REPORT_WRITE_MAX: usize = skep_store::BATCH_CHANGES_MAX;
-/// Concurrent writes of reports. With a round trip of 10 ms enough for 300,000 reports a second. Also bounds what is
-/// rewritten after a refusal.
+/// Concurrent writes of reports. With a round trip of 10 ms enough for 300,000 reports a second.
+/// Also bounds what is rewritten after a refusal.
 pub const REPORT_WRITES_IN_FLIGHT_MAX: usize = 16;
-/// Delay before refused reports are retried, until the store accepts proposals again or leadership ends.
+/// Delay before refused reports are retried, until the store accepts proposals again or leadership
+/// ends.
 pub const REPORT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long a registration waits for a new leader to start serving. Engines give up after 5 s.
 pub const LEADER_START_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a new engine on a manager's machine waits for its session. With the first message it tries once to bind
-/// the gossip port, which the manager must release first.
+/// How long a new engine on a manager's machine waits for its session. With the first message it
+/// tries once to bind the gossip port, which the manager must release first.
 pub const GOSSIP_PORT_RELEASE_DELAY: Duration = Duration::from_millis(500);
-/// How long a node gets to configure a new load balancer: several times what an engine on a busy machine needs.
-/// (SwarmKit's batching happens to give it 100 ms.)
+/// How long a node gets to configure a new load balancer: several times what an engine on a busy
+/// machine needs. (SwarmKit's batching happens to give it 100 ms.)
 pub const LOAD_BALANCER_SETTLE_DELAY: Duration = Duration::from_millis(250);
-/// Maximum delay of a single container while it waits for a load balancer. `docker run` waits for 20 s.
+/// Maximum delay of a single container while it waits for a load balancer. `docker run` waits for
+/// 20 s.
 pub const LOAD_BALANCER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval for checking deferred tasks.
 pub const DEFERRED_RECHECK_INTERVAL: Duration = Duration::from_millis(25);
-/// Queued writes of node states; senders wait when the queue is full. More than the nodes of one leader, so that all
-/// of them can register at once.
+/// Queued writes of node states; senders wait when the queue is full. More than the nodes of one
+/// leader, so that all of them can register at once.
 pub const NODE_WRITES_QUEUED_MAX: usize = 16_384;
 /// Writes per batch: a few log entries, so that the first does not wait for the last.
 pub const NODE_WRITES_BATCH_MAX: usize = 1_000;
-/// How long a session's first message waits for the network keys of a new cluster. Agents give up after 5 s.
+/// How long a session's first message waits for the network keys of a new cluster. Agents give up
+/// after 5 s.
 pub const KEYS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The weight of each manager in session messages (SwarmKit's).
 pub const MANAGER_WEIGHT: i64 = 10;

@@ -18,7 +18,8 @@ pub const MANAGER_PORT: u16 = 2377;
 pub struct Config {
     /// Folder for certificate, keys and raft state.
     pub state_dir: PathBuf,
-    /// Address of the remote listener; port 0 lets the system choose (for tests). `None`: the node chooses the port.
+    /// Address of the remote listener; port 0 lets the system choose (for tests). `None`: the node
+    /// chooses the port.
     pub listen: Option<SocketAddr>,
     /// The advertised address; by default derived from `listen`.
     pub advertise: Option<Address>,
@@ -67,8 +68,8 @@ impl Address {
     }
 }
 
-/// Parses an advertised address that other nodes can use: `HOST`, `HOST:PORT`, or the name of a network interface as the
-/// host.
+/// Parses an advertised address that other nodes can use: `HOST`, `HOST:PORT`, or the name of a
+/// network interface as the host.
 pub fn advertised(text: &str) -> Result<Address, InvalidValue> {
     let addr = resolved(text)?;
     let host = &addr.host;

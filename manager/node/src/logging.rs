@@ -1,4 +1,5 @@
-//! Log lines to standard error, as text or JSON. A thread of its own writes them, so that a stalled reader stops nothing.
+//! Log lines to standard error, as text or JSON. A thread of its own writes them, so that a stalled
+//! reader stops nothing.
 
 pub mod failures;
 pub mod recent;
@@ -69,7 +70,8 @@ impl Logger {
     }
 }
 
-/// Former modules of `skep_manager`, and where they are now. A level for `skep_manager` includes them.
+/// Former modules of `skep_manager`, and where they are now. A level for `skep_manager` includes
+/// them.
 const MOVED_MODULES: [(&str, &str); 12] = [
     // The modules of these crates have kept their names.
     ("", "skep_control"),
@@ -108,8 +110,8 @@ pub fn install(format: LogFormat, level: &str) -> Result<Logger, LoggerError> {
     Ok(logger)
 }
 
-/// Translates the level option for the filter, which would take any unknown word for a module name and then log only
-/// that module.
+/// Translates the level option for the filter, which would take any unknown word for a module name
+/// and then log only that module.
 fn directives(text: &str) -> Option<String> {
     let level = |word: &str| {
         Some(match word.trim().to_ascii_lowercase().as_str() {

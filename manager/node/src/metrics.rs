@@ -1,5 +1,5 @@
-//! Prometheus metrics of a daemon, collected on request, so that an idle daemon spends nothing. Metrics that SwarmKit
-//! has keep its names; ours begin with `skep_`.
+//! Prometheus metrics of a daemon, collected on request, so that an idle daemon spends nothing.
+//! Metrics that SwarmKit has keep its names; ours begin with `skep_`.
 
 mod format;
 

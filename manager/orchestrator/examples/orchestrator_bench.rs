@@ -1,9 +1,10 @@
-//! What the orchestrator costs for each task, in µs of its own thread's time, from a thousand tasks to a hundred thousand:
-//! `cargo run --release -p skep-orchestrator --example orchestrator_bench`.
+//! What the orchestrator costs for each task, in µs of its own thread's time, from a thousand tasks
+//! to a hundred thousand: `cargo run --release -p skep-orchestrator --example orchestrator_bench`.
 //!
-//! It runs alone on a thread, on a store that leads alone; on another thread every task is taken through its states as
-//! allocator, scheduler and workers would. What it costs is its own deciding and its transactions up to where they are proposed:
-//! applying, replication and disk are the same for every writer and not counted.
+//! It runs alone on a thread, on a store that leads alone; on another thread every task is taken
+//! through its states as allocator, scheduler and workers would. What it costs is its own deciding
+//! and its transactions up to where they are proposed: applying, replication and disk are the same
+//! for every writer and not counted.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -74,7 +75,8 @@ impl Bench {
         .await;
     }
 
-    /// Takes every task one state at a time to RUNNING, or to SHUTDOWN if that is desired, until `count` run.
+    /// Takes every task one state at a time to RUNNING, or to SHUTDOWN if that is desired, until
+    /// `count` run.
     async fn work_until(&self, count: u64, done: impl Fn(&Task) -> bool) {
         let (view, mut watcher) = self.store.watch(Selector::kinds(&[Kind::Task]));
         let mut waiting: VecDeque<Arc<Task>> =

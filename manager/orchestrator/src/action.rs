@@ -1,5 +1,5 @@
-//! The orchestrator's writes. Each action reads the head of the store again and does what is right now, not what was
-//! right when it was queued.
+//! The orchestrator's writes. Each action reads the head of the store again and does what is right
+//! now, not what was right when it was queued.
 
 use prost::Message;
 use rand::RngCore;
@@ -27,8 +27,9 @@ use super::{
     update::{UpdateOutcome, machine::NewTask, report},
 };
 
-/// Size of the tasks that one part changes or deletes of a slot with a long history, in bytes; the rest follows in the next part. One
-/// more task, of the largest size that a spec may have, still fits into a proposal.
+/// Size of the tasks that one part changes or deletes of a slot with a long history, in bytes; the
+/// rest follows in the next part. One more task, of the largest size that a spec may have, still
+/// fits into a proposal.
 const ACTION_BYTES_MAX: usize = PROPOSAL_BYTES_MAX / 2;
 
 /// One thing to do; one part of a batch, done whole or not at all.
@@ -262,7 +263,8 @@ fn vacate(tx: &mut Tx, cache: &AllocationCache, at: SlotId) -> Result<ActionOutc
     Ok(ActionOutcome { more, ..ActionOutcome::default() })
 }
 
-/// As many of these changes of stored tasks as go into one part, at least one; and whether some are left.
+/// As many of these changes of stored tasks as go into one part, at least one; and whether some are
+/// left.
 fn first_batch(tx: &Tx, mut changes: Vec<Change>) -> (Vec<Change>, bool) {
     let mut bytes = 0;
     let fits = |change: &Change| {

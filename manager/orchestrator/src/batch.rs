@@ -1,4 +1,5 @@
-//! From the reconcile state to the next batch of actions, and from their outcomes back to the state.
+//! From the reconcile state to the next batch of actions, and from their outcomes back to the
+//! state.
 
 use skep_proto::ids::ServiceId;
 
@@ -10,12 +11,13 @@ use super::{
     update::{UpdateAction, UpdateOutcome},
 };
 
-/// Actions in one pass. This bounds the delay of new events to some ten proposals, a few tens of milliseconds. A
-/// scale-out of 100,000 tasks takes fifty passes.
+/// Actions in one pass. This bounds the delay of new events to some ten proposals, a few tens of
+/// milliseconds. A scale-out of 100,000 tasks takes fifty passes.
 pub(super) const PASS_ACTIONS_MAX: usize = 2_000;
 
 impl ReconcileState {
-    /// The next actions, most urgent first: keeping services up, then growing them, then cleaning up.
+    /// The next actions, most urgent first: keeping services up, then growing them, then cleaning
+    /// up.
     pub(super) fn take(&mut self, now: UnixMicros) -> Vec<Action> {
         // The nodes of sticky slots are recorded before any of their tasks can be deleted.
         if !self.unrecorded.is_empty() {
@@ -68,7 +70,8 @@ impl ReconcileState {
         reports
     }
 
-    /// Takes queued slots, an equal share for each service, so that a large service does not delay a small one.
+    /// Takes queued slots, an equal share for each service, so that a large service does not delay
+    /// a small one.
     fn take_queued(&mut self, mut room: usize, actions: &mut Vec<Action>) {
         let mut services_left = self.busy.len();
         let ReconcileState { busy, services, .. } = self;
@@ -154,7 +157,8 @@ impl ReconcileState {
         }
     }
 
-    /// A step of a move or an update knows only its own part. Whether the whole slot is at rest takes a reconciliation.
+    /// A step of a move or an update knows only its own part. Whether the whole slot is at rest
+    /// takes a reconciliation.
     fn record_step(&mut self, at: SlotId, outcome: &ActionOutcome) {
         self.record_slot(at, outcome);
         self.touched.extend((!outcome.in_progress && self.in_progress.contains(&at)).then_some(at));

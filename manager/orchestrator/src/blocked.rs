@@ -1,5 +1,6 @@
-//! Start-first updates that can never succeed, because the new task needs a resource that only the old task has. Such
-//! a slot counts as failed, so that the update ends with its failure action instead of waiting for ever.
+//! Start-first updates that can never succeed, because the new task needs a resource that only the
+//! old task has. Such a slot counts as failed, so that the update ends with its failure action
+//! instead of waiting for ever.
 
 use std::{
     sync::Arc,
@@ -21,8 +22,8 @@ use super::{
     update::machine::TaskEvent,
 };
 
-/// How long a new task may search for a node before this check: longer than a short network outage, and than other
-/// tasks take to stop.
+/// How long a new task may search for a node before this check: longer than a short network outage,
+/// and than other tasks take to stop.
 const START_WAIT: Duration = Duration::from_secs(10);
 
 /// The other wanted tasks in the task's slot.

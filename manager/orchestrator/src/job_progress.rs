@@ -1,7 +1,7 @@
 //! Progress of a run of a replicated job: the state of each completion.
 //!
-//! Kept in memory on the leader, so that the end of a task costs one slot and not a scan of all tasks. The next
-//! leader rebuilds it from the store.
+//! Kept in memory on the leader, so that the end of a task costs one slot and not a scan of all
+//! tasks. The next leader rebuilds it from the store.
 
 use std::sync::Arc;
 

@@ -57,8 +57,8 @@ pub fn run_result(tables: &Tables, job: &Service) -> Option<RunResult> {
     is_over.then_some(result)
 }
 
-/// The desired state that a task of an earlier run gets; `None` if it stays as it is. A scheduled job keeps some runs for
-/// their logs.
+/// The desired state that a task of an earlier run gets; `None` if it stays as it is. A scheduled
+/// job keeps some runs for their logs.
 pub(super) fn retired_state(tables: &Tables, job: &Service, task: &Task) -> Option<TaskState> {
     if task.desired_state >= TaskState::Remove as i32 {
         return None;

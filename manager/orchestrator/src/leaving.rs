@@ -1,7 +1,9 @@
-//! Connection draining: before a planned stop, a task is leaving for the drain delay of its service.
+//! Connection draining: before a planned stop, a task is leaving for the drain delay of its
+//! service.
 //!
-//! Its desired state changes at once, so proxies drop it. The dispatcher does not pass that on while the task has the label.
-//! A new leader waits the whole delay again, because proxies may have got no answer without one.
+//! Its desired state changes at once, so proxies drop it. The dispatcher does not pass that on
+//! while the task has the label. A new leader waits the whole delay again, because proxies may have
+//! got no answer without one.
 
 use std::time::Duration;
 

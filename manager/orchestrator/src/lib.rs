@@ -1,8 +1,8 @@
-//! The orchestrator reconciles the tasks of each service with its spec. It creates tasks, replaces those that end,
-//! rolls out new specs step by step, and deletes tasks that are no longer needed.
+//! The orchestrator reconciles the tasks of each service with its spec. It creates tasks, replaces
+//! those that end, rolls out new specs step by step, and deletes tasks that are no longer needed.
 //!
-//! The scheduler chooses the nodes, and the workers run the tasks. They communicate through the store alone: the
-//! desired and the observed state of a task are the protocol.
+//! The scheduler chooses the nodes, and the workers run the tasks. They communicate through the
+//! store alone: the desired and the observed state of a task are the protocol.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -59,8 +59,8 @@ pub use self::{
     },
 };
 
-/// Orchestrates services while this manager leads. Never returns; safe to drop: the next leader continues from the
-/// store.
+/// Orchestrates services while this manager leads. Never returns; safe to drop: the next leader
+/// continues from the store.
 ///
 /// `cache` is shared with the allocator of this leadership.
 pub async fn run(store: Store, cache: AllocationCache, clock: Clock, mut rng: StdRng) {

@@ -13,13 +13,14 @@ pub(super) fn is_lost(node: Option<&Node>) -> bool {
     node.is_none_or(|node| state(node) == State::Down)
 }
 
-/// Whether the node should have no tasks: it is removed, down or drained. A node in an unknown state keeps them.
+/// Whether the node should have no tasks: it is removed, down or drained. A node in an unknown
+/// state keeps them.
 pub(super) fn is_unavailable(node: Option<&Node>) -> bool {
     node.is_none_or(|node| is_lost(Some(node)) || is_drained(node) || !can_run_tasks(node))
 }
 
-/// Until when the service waits for a node that is down, before its tasks there are replaced. `None` if it does not wait.
-/// A change of the node, such as a new label, starts the wait again.
+/// Until when the service waits for a node that is down, before its tasks there are replaced.
+/// `None` if it does not wait. A change of the node, such as a new label, starts the wait again.
 pub(super) fn waits_until(service: &Service, node: Option<&Node>) -> Option<UnixMicros> {
     let node = node.filter(|node| state(node) == State::Down && !is_drained(node))?;
     let after = ServiceSettings::of_service(service).lost_after.get()?;
@@ -97,7 +98,8 @@ pub(super) fn meets_constraints(source: TaskSource<'_>, node: &Node) -> bool {
     }
 }
 
-/// Whether a change of the node may change anything for the tasks on it, or for those that it could have.
+/// Whether a change of the node may change anything for the tasks on it, or for those that it could
+/// have.
 pub(super) fn matters(old: Option<&Node>, new: Option<&Node>) -> bool {
     let (Some(old), Some(new)) = (old, new) else { return true };
     let address = |node: &Node| node.status.as_ref().map(|status| status.addr.clone());

@@ -1,5 +1,5 @@
-//! Turns commits into work: the slots, services and tasks to reconcile. The cost of an event does not depend on the
-//! size of its service.
+//! Turns commits into work: the slots, services and tasks to reconcile. The cost of an event does
+//! not depend on the size of its service.
 
 use std::sync::Arc;
 
@@ -162,8 +162,8 @@ fn known_is_job(known: Option<&TrackedService>) -> bool {
     known.is_some_and(|known| known.job)
 }
 
-/// The event for an update that monitors the task. `None` if the cluster ended the task: its slot gets another one,
-/// which the update is told about.
+/// The event for an update that monitors the task. `None` if the cluster ended the task: its slot
+/// gets another one, which the update is told about.
 fn task_event(task: Option<&Task>) -> Option<TaskEvent> {
     let Some(task) = task else { return Some(TaskEvent::Stopped) };
     if !is_wanted(task) {

@@ -1,5 +1,6 @@
-//! Planning of a whole service: which slots it should have, and which to fill, remove, reconcile or update. Runs when
-//! the spec changes and when a leadership begins. Changes of single tasks do not come here.
+//! Planning of a whole service: which slots it should have, and which to fill, remove, reconcile or
+//! update. Runs when the spec changes and when a leadership begins. Changes of single tasks do not
+//! come here.
 
 use std::{collections::HashSet, sync::Arc};
 

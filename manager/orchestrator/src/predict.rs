@@ -1,5 +1,5 @@
-//! What would happen to a service's tasks with another spec. Applies the orchestrator's rules without writing
-//! anything.
+//! What would happen to a service's tasks with another spec. Applies the orchestrator's rules
+//! without writing anything.
 
 use std::{collections::BTreeMap, sync::Arc};
 

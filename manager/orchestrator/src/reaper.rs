@@ -1,5 +1,5 @@
-//! Deletes tasks that are no longer needed: removed tasks that no worker has, and the oldest ended tasks of each slot
-//! beyond the history limit.
+//! Deletes tasks that are no longer needed: removed tasks that no worker has, and the oldest ended
+//! tasks of each slot beyond the history limit.
 
 use skep_objects::{
     cluster::{self, DEFAULT_TASK_HISTORY},
@@ -9,8 +9,8 @@ use skep_proto::swarmkit::{Cluster, Task, TaskState};
 
 use super::{change::Change, restart::attempts_max, slot::SlotState};
 
-/// Whether the task can be deleted now: it should be removed and no worker has it, or it is orphaned and has no
-/// service.
+/// Whether the task can be deleted now: it should be removed and no worker has it, or it is
+/// orphaned and has no service.
 pub(super) fn is_deletable(task: &Task) -> bool {
     let state = state(task);
     let with_worker = (TaskState::Assigned as i32..TaskState::Complete as i32).contains(&state);
@@ -26,8 +26,9 @@ pub(super) struct Pruning {
     pub unfinished: bool,
 }
 
-/// Chooses the tasks to delete. The newest task stays, because it may hold the slot. So does its predecessor while
-/// the newest one waits for it to stop. A completed task of a job is still wanted, and stays too.
+/// Chooses the tasks to delete. The newest task stays, because it may hold the slot. So does its
+/// predecessor while the newest one waits for it to stop. A completed task of a job is still
+/// wanted, and stays too.
 pub(super) fn prune(slot: &SlotState<'_>) -> Pruning {
     let Some(limit) = history_max(slot) else {
         return Pruning::default();
@@ -59,8 +60,8 @@ pub(super) fn is_full(slot: &SlotState<'_>) -> bool {
     !slot.tasks.is_empty() && limit.is_some_and(|limit| slot.tasks.len() >= limit)
 }
 
-/// The history limit of a slot; `None` if all tasks are kept. The lower one of the cluster's setting and the attempts
-/// that the restart policy allows.
+/// The history limit of a slot; `None` if all tasks are kept. The lower one of the cluster's
+/// setting and the attempts that the restart policy allows.
 fn history_max(slot: &SlotState<'_>) -> Option<usize> {
     let cluster = cluster::get(slot.tables);
     let limit = cluster.map_or(DEFAULT_TASK_HISTORY, |cluster| history_limit(cluster));

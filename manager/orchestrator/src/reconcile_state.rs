@@ -1,5 +1,6 @@
-//! The orchestrator's working state: what to reconcile, when, and the progress of each service. It can be rebuilt
-//! from the store at any time, and is after every failed write and at the start of a leadership.
+//! The orchestrator's working state: what to reconcile, when, and the progress of each service. It
+//! can be rebuilt from the store at any time, and is after every failed write and at the start of a
+//! leadership.
 
 use std::{
     cmp::Reverse,

@@ -16,8 +16,8 @@ use crate::revisions;
 /// Pause before a retry after a refused write.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Stores the revision that a service has left, and its canary update or the end of one. For the transaction that has
-/// replaced `old` by `new`.
+/// Stores the revision that a service has left, and its canary update or the end of one. For the
+/// transaction that has replaced `old` by `new`.
 pub fn record_new_spec(
     tx: &mut Tx,
     old: &Service,
@@ -42,8 +42,8 @@ pub fn record_new_spec(
     }
 }
 
-/// Removes the objects of removed services while this manager leads, also those that a stock leader has left. Never returns;
-/// safe to drop.
+/// Removes the objects of removed services while this manager leads, also those that a stock leader
+/// has left. Never returns; safe to drop.
 pub async fn remove_obsolete_records(store: Store) {
     let removals = Select { actions: vec![Action::Remove], ..Select::kind(Kind::Service) };
     loop {

@@ -1,5 +1,6 @@
-//! Scaling of replicated services. The lowest free slots are filled, and removed slots are taken from the nodes with
-//! the most tasks of the service. A sticky service gets its former slots back, and shrinks from the highest.
+//! Scaling of replicated services. The lowest free slots are filled, and removed slots are taken
+//! from the nodes with the most tasks of the service. A sticky service gets its former slots back,
+//! and shrinks from the highest.
 
 use std::{
     cmp::Reverse,
@@ -116,8 +117,9 @@ fn lowest_free(taken: &[u64], count: usize) -> Vec<u64> {
     free.take(count).collect()
 }
 
-/// Slots by priority, those to keep first. The first task on each node comes before any second one, running tasks
-/// before others, and low numbers before high ones. Slots with several tasks, or without a node, come last.
+/// Slots by priority, those to keep first. The first task on each node comes before any second one,
+/// running tasks before others, and low numbers before high ones. Slots with several tasks, or
+/// without a node, come last.
 fn by_priority(mut held: Vec<(u64, Vec<&Arc<Task>>)>) -> Vec<u64> {
     let runs =
         |tasks: &[&Arc<Task>]| tasks.iter().any(|task| state(task) == TaskState::Running as i32);

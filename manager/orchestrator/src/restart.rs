@@ -1,7 +1,8 @@
 //! Restart policy: whether an ended task is replaced, how often, and when the replacement starts.
 //!
-//! Nothing of this is kept in memory. The newest task carries the restart count of its slot, and start times follow
-//! from the timestamps of the tasks. So a new leader decides as the old one would have.
+//! Nothing of this is kept in memory. The newest task carries the restart count of its slot, and
+//! start times follow from the timestamps of the tasks. So a new leader decides as the old one
+//! would have.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,7 +25,8 @@ use super::{
 
 /// Restart delay if the policy has none (SwarmKit's default).
 const DELAY_DEFAULT: Duration = Duration::from_secs(5);
-/// How long a replacement waits for its predecessor to stop, before the worker is considered hung (SwarmKit's limit).
+/// How long a replacement waits for its predecessor to stop, before the worker is considered hung
+/// (SwarmKit's limit).
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// When a replacement may start.
@@ -63,12 +65,13 @@ pub(super) fn may_restart(task: &Task, tasks: &[&Arc<Task>]) -> bool {
     no_restart_reason(task, tasks).is_none()
 }
 
-/// Why the task is not replaced; `None` if it is. The policy applies only to tasks that ended by themselves. A task
-/// that the cluster ended is always replaced, and that is not an attempt.
+/// Why the task is not replaced; `None` if it is. The policy applies only to tasks that ended by
+/// themselves. A task that the cluster ended is always replaced, and that is not an attempt.
 ///
-/// A slot is restarted at most `max_attempts` times under one spec. With a window, only restarts within it count,
-/// looking back from the end of the task. A window that is not longer than the delay could never contain two
-/// restarts. In that case the restarts count whose task lived shorter than the window.
+/// A slot is restarted at most `max_attempts` times under one spec. With a window, only restarts
+/// within it count, looking back from the end of the task. A window that is not longer than the
+/// delay could never contain two restarts. In that case the restarts count whose task lived shorter
+/// than the window.
 pub(super) fn no_restart_reason(task: &Task, tasks: &[&Arc<Task>]) -> Option<NoRestartReason> {
     if !ended_by_itself(task) {
         return None;
@@ -95,8 +98,9 @@ pub(super) fn no_restart_reason(task: &Task, tasks: &[&Arc<Task>]) -> Option<NoR
     (counted >= max).then_some(NoRestartReason::AttemptsUsedUp(max))
 }
 
-/// The restarts of the slot under the task's spec, up to the one that created the task. Each task carries the count
-/// of those before it; where one does not, it is computed from the existing tasks.
+/// The restarts of the slot under the task's spec, up to the one that created the task. Each task
+/// carries the count of those before it; where one does not, it is computed from the existing
+/// tasks.
 fn restarts(task: &Task, tasks: &[&Arc<Task>]) -> Restarts {
     let mut restarts = Restarts::default();
     let mut before: Option<&Task> = None;
@@ -124,7 +128,8 @@ fn follow(restarts: &mut Restarts, before: &Task, created: UnixMicros) {
     }
 }
 
-/// Writes into a new task how often its slot was restarted, where that is limited. `tasks` are those before it.
+/// Writes into a new task how often its slot was restarted, where that is limited. `tasks` are
+/// those before it.
 pub(super) fn count_restarts(new: &mut Task, tasks: &[&Arc<Task>], now: UnixMicros) {
     let before = tasks.iter().rev().find(|task| is_of_same_spec(task, new));
     if let Some(before) = before
@@ -161,13 +166,15 @@ fn delay(task: &Task) -> Duration {
     policy(task).and_then(|policy| policy.delay).map_or(DELAY_DEFAULT, span)
 }
 
-/// When a task with desired state READY may start. `others` are the other tasks of its slot, oldest first.
+/// When a task with desired state READY may start. `others` are the other tasks of its slot, oldest
+/// first.
 ///
-/// It waits for the restart delay if its predecessor ended or was lost, and for all predecessors that are stopping.
-/// After a change of the spec or from a drained node there is no delay, because nothing failed.
+/// It waits for the restart delay if its predecessor ended or was lost, and for all predecessors
+/// that are stopping. After a change of the spec or from a drained node there is no delay, because
+/// nothing failed.
 ///
-/// The timeout for stopping begins no earlier than this orchestrator `started`: before that, the worker may have had no
-/// leader to hear from, and the clock may have been another.
+/// The timeout for stopping begins no earlier than this orchestrator `started`: before that, the
+/// worker may have had no leader to hear from, and the clock may have been another.
 pub(super) fn start(
     new: &Task,
     others: &[&Arc<Task>],
@@ -181,7 +188,8 @@ pub(super) fn start(
         return Start::At(created.after(delay));
     }
     let stopping = |task: &&Arc<Task>| is_stopping(task, node_of(task, tables));
-    // No timeout allows two writers. The store does not show yet that a task is stopped in this transaction.
+    // No timeout allows two writers. The store does not show yet that a task is stopped in this
+    // transaction.
     let pinned = pinned_node(new);
     let may_write = |old: &&Arc<Task>| {
         !is_wanted(old)

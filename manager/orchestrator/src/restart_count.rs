@@ -1,5 +1,5 @@
-//! The restart count of a slot, stored in a label of its newest task. So counting needs no history, whatever the
-//! number of attempts and however few tasks are kept.
+//! The restart count of a slot, stored in a label of its newest task. So counting needs no history,
+//! whatever the number of attempts and however few tasks are kept.
 
 use skep_proto::swarmkit::Task;
 
@@ -8,8 +8,8 @@ use super::unix_micros::UnixMicros;
 /// Label of a replacement task: the restarts of its slot, including its own.
 const RESTARTS_LABEL: &str = "skep.restarts";
 
-/// Buckets of restarts. Up to this many attempts each restart has its own bucket, and the window is exact; beyond, to
-/// a 32nd of the attempts. Keeps the label below 1 KiB.
+/// Buckets of restarts. Up to this many attempts each restart has its own bucket, and the window is
+/// exact; beyond, to a 32nd of the attempts. Keeps the label below 1 KiB.
 const BUCKETS_MAX: u64 = 32;
 
 /// Restarts that followed one another.
@@ -24,8 +24,8 @@ struct RestartBucket {
 pub(super) struct Restarts(Vec<RestartBucket>);
 
 impl Restarts {
-    /// Reads the task's label. `None` if the task is not a replacement, or was created by a manager that does not
-    /// write the label.
+    /// Reads the task's label. `None` if the task is not a replacement, or was created by a manager
+    /// that does not write the label.
     pub(super) fn told_by(task: &Task) -> Option<Restarts> {
         let text = task.annotations.as_ref()?.labels.get(RESTARTS_LABEL)?;
         let bucket = |text: &str| {

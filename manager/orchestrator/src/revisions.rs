@@ -1,5 +1,5 @@
-//! The revisions of a service: the specs that it has had. A spec is stored in the transaction that replaces it, so a service
-//! that is never updated has none.
+//! The revisions of a service: the specs that it has had. A spec is stored in the transaction that
+//! replaces it, so a service that is never updated has none.
 
 use std::sync::Arc;
 
@@ -31,7 +31,8 @@ use crate::{
 /// The revisions of a service, with the current one.
 const REVISIONS_MAX: usize = 10;
 
-/// Of a larger spec only the number is kept. A transaction holds the service with two specs, a new revision and a removed one.
+/// Of a larger spec only the number is kept. A transaction holds the service with two specs, a new
+/// revision and a removed one.
 pub const REVISION_BYTES_MAX: usize = 64 << 10;
 
 /// The revisions of a service, the current one first, with the specs that a rollback would set.
@@ -114,8 +115,8 @@ fn current(
     }
 }
 
-/// Whether the update to the spec has completed. Without such a result, a task of the spec must have run for the monitor
-/// time, or have completed if it is a job's.
+/// Whether the update to the spec has completed. Without such a result, a task of the spec must
+/// have run for the monitor time, or have completed if it is a job's.
 fn has_worked(tables: &Tables, service: &Service, now: UnixMicros) -> bool {
     let plan = UpdatePlan::of(service);
     match config::state(service) {
@@ -142,7 +143,8 @@ fn has_worked(tables: &Tables, service: &Service, now: UnixMicros) -> bool {
     tasks.any(|task| works(task) && !is_dirty(service, task, node_of(task, tables)))
 }
 
-/// Makes a write of the service with this ID, which is empty for a new one, and records the author of the revision that it adds.
+/// Makes a write of the service with this ID, which is empty for a new one, and records the author
+/// of the revision that it adds.
 pub fn with_author<E: From<RecordError>>(
     tx: &mut Tx,
     service_id: &str,
@@ -172,7 +174,8 @@ pub fn with_author<E: From<RecordError>>(
     Ok(service)
 }
 
-/// Stores the spec of `old`, which `new` has replaced, unless they differ only in replicas, forced restarts or credentials.
+/// Stores the spec of `old`, which `new` has replaced, unless they differ only in replicas, forced
+/// restarts or credentials.
 pub(crate) fn keep(tx: &mut Tx, old: &Service, new: &Service) -> Result<(), RecordError> {
     let (mut compared, next) = (written(old), written(new));
     keep_scale_and_restarts(&mut compared, &next);

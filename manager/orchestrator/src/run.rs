@@ -19,7 +19,8 @@ use super::{
     unix_micros::UnixMicros,
 };
 
-/// Pause before a resync after a refused write, until the store accepts proposals again or leadership ends.
+/// Pause before a resync after a refused write, until the store accepts proposals again or
+/// leadership ends.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Pause before a service is retried whose own objects caused a write to fail.
 const SERVICE_RETRY_DELAY: Duration = Duration::from_secs(5);

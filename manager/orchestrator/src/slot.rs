@@ -1,6 +1,6 @@
-//! Reconciling one slot of a service. Decides everything that depends only on the slot's tasks, its service and their
-//! nodes, in the transaction that writes it. Decisions about the whole service, such as the number of slots and the
-//! order of an update, are made elsewhere.
+//! Reconciling one slot of a service. Decides everything that depends only on the slot's tasks, its
+//! service and their nodes, in the transaction that writes it. Decisions about the whole service,
+//! such as the number of slots and the order of an update, are made elsewhere.
 
 use std::sync::Arc;
 
@@ -105,8 +105,9 @@ impl<'a> SlotState<'a> {
         differs_from(self.source, task, node_of(task, self.tables))
     }
 
-    /// Reconciles the slot: replaces failed and displaced tasks, starts tasks that are due, and stops replaced ones.
-    /// For a global service it also creates the missing task, or stops one that should not be there.
+    /// Reconciles the slot: replaces failed and displaced tasks, starts tasks that are due, and
+    /// stops replaced ones. For a global service it also creates the missing task, or stops one
+    /// that should not be there.
     pub(super) fn reconcile(&self, started: UnixMicros, rng: &mut dyn RngCore) -> Decision {
         // First, or the new task of the move could still replace the old one.
         if self.has_withdrawn_move() {
@@ -146,7 +147,8 @@ impl<'a> SlotState<'a> {
         }
         let wanted = self.wanted();
         if !self.is_global() && self.tasks.iter().any(|task| is_completed(task)) {
-            // A task that was given up with its node has completed after all, so its replacement must not run.
+            // A task that was given up with its node has completed after all, so its replacement
+            // must not run.
             let unfinished = wanted.iter().filter(|task| !is_completed(task));
             unfinished.for_each(|task| decision.desire(task, TaskState::Shutdown));
             return decision;
@@ -226,8 +228,9 @@ impl<'a> SlotState<'a> {
         Replacement { decision, task: Some(task) }
     }
 
-    /// Once an up-to-date task runs that stays on its node, drops the others, which it has replaced. Until then one outdated
-    /// task stays: the newest that runs, or else the oldest. The others are from updates that were superseded.
+    /// Once an up-to-date task runs that stays on its node, drops the others, which it has
+    /// replaced. Until then one outdated task stays: the newest that runs, or else the oldest. The
+    /// others are from updates that were superseded.
     fn drop_replaced(
         &self,
         healthy: &[&'a Arc<Task>],
@@ -307,7 +310,8 @@ impl<'a> SlotState<'a> {
         true
     }
 
-    /// Gives a vacant slot a task. Unless the service allows two at once, it waits for those that are still stopping.
+    /// Gives a vacant slot a task. Unless the service allows two at once, it waits for those that
+    /// are still stopping.
     pub(super) fn fill(&self, rng: &mut dyn RngCore, decision: &mut Decision) {
         let mut task = self.new_task(rng);
         let mut earlier = self.tasks.iter().chain(&self.outdated);
@@ -397,7 +401,8 @@ impl<'a> SlotState<'a> {
         super::nodes::is_lost(node_of(task, self.tables))
     }
 
-    /// The other tasks of the slot. They count as earlier ones, whatever the clocks of their creators said.
+    /// The other tasks of the slot. They count as earlier ones, whatever the clocks of their
+    /// creators said.
     fn others(&self, task: &Task) -> Vec<&'a Arc<Task>> {
         // Tasks of earlier runs of a job matter only until they have stopped.
         let earlier_runs = self.outdated.iter().filter(|other| !is_wanted(other));
@@ -452,7 +457,8 @@ fn predates_rollback(service: &Service, task: &Task) -> bool {
     })
 }
 
-/// Splits tasks into those of the job's present run and the rest; all are present where the service is no job.
+/// Splits tasks into those of the job's present run and the rest; all are present where the service
+/// is no job.
 pub(super) fn split_by_run<'a>(
     service: &Service,
     tasks: Vec<&'a Arc<Task>>,
@@ -460,7 +466,8 @@ pub(super) fn split_by_run<'a>(
     tasks.into_iter().partition(|task| is_current_run(service, task))
 }
 
-/// Whether the task belongs to the job's present run; true for every task of a service that is no job.
+/// Whether the task belongs to the job's present run; true for every task of a service that is no
+/// job.
 pub fn is_current_run(service: &Service, task: &Task) -> bool {
     let run = service.job_status.as_ref().and_then(|status| status.job_iteration);
     !is_job(service) || task.job_iteration == run

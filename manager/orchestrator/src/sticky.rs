@@ -1,7 +1,7 @@
 //! Sticky slots: each new task is pinned to the node that has the slot's data.
 //!
-//! The scheduler records the node in the transaction that assigns a task. The orchestrator records it for tasks that ran
-//! before their service became sticky.
+//! The scheduler records the node in the transaction that assigns a task. The orchestrator records
+//! it for tasks that ran before their service became sticky.
 
 use std::sync::Arc;
 
@@ -50,7 +50,8 @@ impl From<StoreError> for ReleaseError {
     }
 }
 
-/// The node that has the data of a sticky slot: the one that runs its task, else the recorded one, else that of its last task.
+/// The node that has the data of a sticky slot: the one that runs its task, else the recorded one,
+/// else that of its last task.
 pub(super) fn data_node(
     tables: &Tables,
     service: &Service,
@@ -97,8 +98,8 @@ pub(super) fn record(tx: &mut Tx, source: TaskSource<'_>, at: SlotId) -> Result<
     }
 }
 
-/// Lets the waiting tasks of a slot start anywhere, if its label says that the service is not sticky. A missing label may be a
-/// mistake.
+/// Lets the waiting tasks of a slot start anywhere, if its label says that the service is not
+/// sticky. A missing label may be a mistake.
 pub(super) fn unpin_if_turned_off(
     tx: &mut Tx,
     service: &Service,
@@ -115,8 +116,8 @@ pub(super) fn unpin_if_turned_off(
     waiting.iter().try_for_each(|id| tx.modify::<Task>(id, |task| label::pin(task, None)).map(drop))
 }
 
-/// Whether an earlier task of the slot may still write to the data of this new one: on a node that is down, or of a removed
-/// service with the same name.
+/// Whether an earlier task of the slot may still write to the data of this new one: on a node that
+/// is down, or of a removed service with the same name.
 pub(super) fn has_earlier_writer(tables: &Tables, new: &Task) -> bool {
     let Some(node) = pinned_node(new) else { return false };
     tables.find::<Task>(By::Node(node)).any(|old| {
@@ -136,8 +137,8 @@ pub fn is_waiting(task: &Task) -> bool {
     is_wanted(task) && task.node_id.is_empty() && !has_ended(task) && pinned_node(task).is_some()
 }
 
-/// Releases slots of the service with this name, or moves them `to` another node. Without a slot it takes those whose tasks
-/// wait, or all of a service without tasks. Returns their former records.
+/// Releases slots of the service with this name, or moves them `to` another node. Without a slot it
+/// takes those whose tasks wait, or all of a service without tasks. Returns their former records.
 pub fn release(
     tx: &mut Tx,
     name: &str,

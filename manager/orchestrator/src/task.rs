@@ -100,8 +100,8 @@ pub(super) fn tasks_at(tables: &Tables, at: SlotId) -> Vec<&Arc<Task>> {
     tasks
 }
 
-/// Sorts tasks by age, oldest first. Of tasks with the same timestamp the wanted one is newer, then the one in the
-/// earlier state, because it replaces the other.
+/// Sorts tasks by age, oldest first. Of tasks with the same timestamp the wanted one is newer, then
+/// the one in the earlier state, because it replaces the other.
 pub(super) fn sort_by_age(tasks: &mut [&Arc<Task>]) {
     if tasks.len() > 1 {
         let age = |task: &Task| (UnixMicros::created(task), is_wanted(task), Reverse(state(task)));

@@ -1,5 +1,5 @@
-//! Timestamps that can be compared and added to. Values out of range are clamped, so that a peer's invalid timestamp
-//! cannot stop the orchestrator.
+//! Timestamps that can be compared and added to. Values out of range are clamped, so that a peer's
+//! invalid timestamp cannot stop the orchestrator.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -19,7 +19,8 @@ impl UnixMicros {
         UnixMicros(self.0.saturating_add(i64::try_from(time.as_micros()).unwrap_or(i64::MAX)))
     }
 
-    /// The next whole second. Timers that repeat at such times fall together, so they do not add up.
+    /// The next whole second. Timers that repeat at such times fall together, so they do not add
+    /// up.
     pub(super) fn next_second(self) -> UnixMicros {
         UnixMicros((self.0 / 1_000_000).saturating_add(1).saturating_mul(1_000_000))
     }
@@ -29,8 +30,8 @@ impl UnixMicros {
         Duration::from_micros(u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0))
     }
 
-    /// Whether less than `time` has passed since then. A timestamp in the future comes from another clock, or from before
-    /// this one was set back, so nothing waits for it.
+    /// Whether less than `time` has passed since then. A timestamp in the future comes from another
+    /// clock, or from before this one was set back, so nothing waits for it.
     pub(super) fn is_recent(self, time: Duration, now: UnixMicros) -> bool {
         self <= now && now.since(self) < time
     }

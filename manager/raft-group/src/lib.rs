@@ -96,11 +96,11 @@ pub trait RaftGroup: Send + Sync + 'static {
     fn own_raft_id(&self) -> u64;
     /// All members.
     fn members(&self) -> Vec<MemberState>;
-    /// How long this manager, as the leader, has heard nothing from a member. Time in which it could not have heard it does
-    /// not count.
+    /// How long this manager, as the leader, has heard nothing from a member. Time in which it
+    /// could not have heard it does not count.
     fn silent_for(&self, raft_id: u64) -> Duration;
-    /// Whether the group would keep its quorum without this member. (SwarmKit: this manager and reachable peers,
-    /// without that member, must be at least (n-1)/2 + 1.)
+    /// Whether the group would keep its quorum without this member. (SwarmKit: this manager and
+    /// reachable peers, without that member, must be at least (n-1)/2 + 1.)
     fn check_removal(&self, raft_id: u64) -> Result<(), RaftGroupError>;
     /// Removes a member for good. When the future is dropped the removal may still happen.
     async fn remove(&self, raft_id: u64) -> Result<(), RaftGroupError>;
@@ -108,9 +108,11 @@ pub trait RaftGroup: Send + Sync + 'static {
     async fn transfer(&self, to: Option<u64>) -> Result<(), RaftGroupError>;
     /// Returns once this manager's store holds every write that was acknowledged before the call.
     async fn read_barrier(&self) -> Result<(), RaftGroupError>;
-    /// Whether all members are managers of our own kind; asks each of them, so one that cannot be reached is an error.
+    /// Whether all members are managers of our own kind; asks each of them, so one that cannot be
+    /// reached is an error.
     async fn check_all_ours(&self) -> Result<(), RaftGroupError>;
-    /// Tells the manager at this address that the swarm was restored from a backup, and returns what runs there.
+    /// Tells the manager at this address that the swarm was restored from a backup, and returns
+    /// what runs there.
     async fn announce_restore(&self, addr: &str) -> FormerManager;
     /// Resolves at each change of membership or reachability.
     async fn changed(&self);

@@ -1,4 +1,5 @@
-//! What the relay does with each call. The gateway authorizes; a session exists only after it has let one be opened.
+//! What the relay does with each call. The gateway authorizes; a session exists only after it has
+//! let one be opened.
 
 use std::{
     convert::Infallible,

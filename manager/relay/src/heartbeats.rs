@@ -1,4 +1,5 @@
-//! Sends the heartbeats of many workers to the leader in one call. A call costs it far more than a heartbeat in it.
+//! Sends the heartbeats of many workers to the leader in one call. A call costs it far more than a
+//! heartbeat in it.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},

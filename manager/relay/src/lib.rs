@@ -1,14 +1,15 @@
-//! The relay stands between the workers that are connected to this manager and the gateway. It keeps their sessions
-//! through a change of leader, so that only the workers of a lost manager connect again.
+//! The relay stands between the workers that are connected to this manager and the gateway. It
+//! keeps their sessions through a change of leader, so that only the workers of a lost manager
+//! connect again.
 //!
 //! - `stream` continues a worker's streams with those of the next leader.
-//! - `reports` keeps task statuses until they are stored. A leader answers before it writes, and a worker repeats them
-//!   only in a new session.
+//! - `reports` keeps task statuses until they are stored. A leader answers before it writes, and a
+//!   worker repeats them only in a new session.
 //! - `heartbeats` sends those of many workers to the leader in one call.
 //! - `local_engine` gives the engine of this machine an address that it can reach.
 //!
-//! Where any of this fails, as with a leader that does not know `skep.v1.Sessions`, the worker sees what it would without
-//! the relay.
+//! Where any of this fails, as with a leader that does not know `skep.v1.Sessions`, the worker sees
+//! what it would without the relay.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -86,7 +87,8 @@ impl Relay {
         self.0.term.send_if_modified(|last| std::mem::replace(last, term) != term);
     }
 
-    /// Does the work that belongs to no call. `own` makes calls in this manager's name. Never returns.
+    /// Does the work that belongs to no call. `own` makes calls in this manager's name. Never
+    /// returns.
     pub async fn run(&self, group: &dyn RaftGroup, own: Gateway) {
         tokio::join!(self.0.unchecked.run(&self.0.store, group), self.0.heartbeats.run(own));
     }

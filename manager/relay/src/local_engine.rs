@@ -1,7 +1,8 @@
 //! Gives the paired engine a local address for this manager.
 //!
-//! Behind NAT a machine may not reach its own advertised address, so its engine joins over a local one. An engine replaces
-//! its managers by those in each session message, and could then neither reconnect nor renew its certificate.
+//! Behind NAT a machine may not reach its own advertised address, so its engine joins over a local
+//! one. An engine replaces its managers by those in each session message, and could then neither
+//! reconnect nor renew its certificate.
 
 use std::net::SocketAddr;
 

@@ -52,7 +52,8 @@ pub fn decode<T: Message + Default>(data: &[u8]) -> Option<T> {
     T::decode(rest.get(..u32::from_be_bytes(*length) as usize)?).ok()
 }
 
-/// The same request body. `seen` gets its first message before the reader does, which must limit its size.
+/// The same request body. `seen` gets its first message before the reader does, which must limit
+/// its size.
 pub fn inspect<T: Message + Default>(
     body: Body,
     seen: impl FnOnce(Option<T>) + Send + 'static,
@@ -70,7 +71,8 @@ pub fn inspect<T: Message + Default>(
     }))
 }
 
-/// The same response body with `change` applied to each message. One that cannot be decoded stays as it is.
+/// The same response body with `change` applied to each message. One that cannot be decoded stays
+/// as it is.
 pub fn rewrite<T: Message + Default>(body: Body, change: impl Fn(&mut T) + Send + 'static) -> Body {
     let mut pending = BytesMut::new();
     Body::new(body.map_frame(move |frame| {

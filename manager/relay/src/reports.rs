@@ -77,8 +77,9 @@ impl Reports {
         *self = Reports { has_gap: true, ..Reports::default() };
     }
 
-    /// Forgets what is stored, and removed tasks. `tables` has all writes from before `caught_up`; a task that was reported
-    /// later may not have arrived there yet. Returns whether there is such a task.
+    /// Forgets what is stored, and removed tasks. `tables` has all writes from before `caught_up`;
+    /// a task that was reported later may not have arrived there yet. Returns whether there is such
+    /// a task.
     fn forget_stored(&mut self, tables: &Tables, caught_up: Instant) -> bool {
         let mut has_unknown = false;
         self.by_task.retain(|id, report| match tables.get::<Task>(id) {

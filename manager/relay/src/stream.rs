@@ -1,7 +1,8 @@
-//! Continues a worker's stream with one from the next leader. The worker sees only further messages.
+//! Continues a worker's stream with one from the next leader. The worker sees only further
+//! messages.
 //!
-//! Each stream of a session is resumed by itself, and at most once in a term. If one cannot be, it ends as the last
-//! leader's did, and the worker opens a new session.
+//! Each stream of a session is resumed by itself, and at most once in a term. If one cannot be, it
+//! ends as the last leader's did, and the worker opens a new session.
 
 use std::{
     pin::Pin,
@@ -34,9 +35,11 @@ pub const LISTEN_SUBSCRIPTIONS: &str = "/docker.swarmkit.v1.LogBroker/ListenSubs
 const RESUME_SESSION: &str = "/skep.v1.Sessions/ResumeSession";
 const RESUME_ASSIGNMENTS: &str = "/skep.v1.Sessions/ResumeAssignments";
 
-/// Streams that are resumed at a time. Thousands of calls at once would make the heartbeats behind them time out.
+/// Streams that are resumed at a time. Thousands of calls at once would make the heartbeats behind
+/// them time out.
 pub const RESUMING_MAX: usize = 256;
-/// Longer than an election. After that this manager may be cut off, and the worker should try another one.
+/// Longer than an election. After that this manager may be cut off, and the worker should try
+/// another one.
 pub const ELECTION_WAIT_MAX: Duration = Duration::from_secs(3);
 /// How long a stream may take to be resumed, with the wait for its turn.
 const RESUME_TIME_MAX: Duration = Duration::from_secs(20);
@@ -49,7 +52,8 @@ pub enum Kind {
     Subscriptions,
 }
 
-/// The same stream, which goes on after a change of leader. A session is open while its own stream exists.
+/// The same stream, which goes on after a change of leader. A session is open while its own stream
+/// exists.
 pub fn resumable(relay: Relay, kind: Kind, session: Arc<Session>, body: Body) -> Body {
     if kind == Kind::Session {
         relay.0.sessions.open(session.clone());

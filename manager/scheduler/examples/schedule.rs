@@ -2,9 +2,10 @@
 //!
 //! `cargo run --release -p skep-scheduler --example schedule`
 //!
-//! Ten services ask for nodes: plain ones, some with reservations, with a constraint that half of the nodes meet, and with
-//! a preference over eight zones. The first table is the pure part, on tasks that are in memory already; the second is
-//! everything with a store that commits at once, from PENDING to ASSIGNED and committed.
+//! Ten services ask for nodes: plain ones, some with reservations, with a constraint that half of
+//! the nodes meet, and with a preference over eight zones. The first table is the pure part, on
+//! tasks that are in memory already; the second is everything with a store that commits at once,
+//! from PENDING to ASSIGNED and committed.
 
 #![allow(clippy::print_stdout, clippy::unwrap_used, reason = "a measurement for people")]
 

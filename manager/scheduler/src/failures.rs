@@ -1,4 +1,5 @@
-//! Recent task failures by node. A node on which a service keeps failing is ranked last for a while.
+//! Recent task failures by node. A node on which a service keeps failing is ranked last for a
+//! while.
 
 use std::{
     collections::{HashMap, VecDeque},

@@ -1,8 +1,9 @@
 //! The filters: each says whether one node would take a task, and why not.
 //!
-//! [`Filter::ALL`] is the only list of them: the scheduler applies them in that order, and `explain` reports them in it.
-//! Static filters depend on the node object and the spec alone, and are evaluated once for each node and group of tasks.
-//! The others depend on the tasks on the node, and are evaluated again after every placement.
+//! [`Filter::ALL`] is the only list of them: the scheduler applies them in that order, and
+//! `explain` reports them in it. Static filters depend on the node object and the spec alone, and
+//! are evaluated once for each node and group of tasks. The others depend on the tasks on the node,
+//! and are evaluated again after every placement.
 
 use skep_proto::swarmkit::Node;
 
@@ -50,7 +51,8 @@ impl Filter {
         Filter::Ingress,
     ];
 
-    /// Whether the result depends on the node object and the spec alone, not on what runs on the node.
+    /// Whether the result depends on the node object and the spec alone, not on what runs on the
+    /// node.
     fn is_static(self) -> bool {
         match self {
             Filter::Plugins | Filter::Constraints | Filter::Platform | Filter::Ingress => true,
@@ -147,8 +149,8 @@ pub fn first_failure(
     })
 }
 
-/// Whether the engine has the plugin. An engine that reports no engine at all is not asked, and one that reports no log
-/// driver is too old to report them.
+/// Whether the engine has the plugin. An engine that reports no engine at all is not asked, and one
+/// that reports no log driver is too old to report them.
 pub fn has_plugin(node: &Node, required: &RequiredPlugin) -> bool {
     let Some(engine) = node.description.as_ref().and_then(|d| d.engine.as_ref()) else {
         return true;
@@ -185,7 +187,8 @@ impl Failures {
         }
     }
 
-    /// SwarmKit's explanation: the text of each filter, the one with the most nodes first. Empty without nodes.
+    /// SwarmKit's explanation: the text of each filter, the one with the most nodes first. Empty
+    /// without nodes.
     pub fn explanation(&self) -> String {
         let mut counts: Vec<(Filter, u32)> =
             Filter::ALL.into_iter().zip(self.0).filter(|(_, count)| *count > 0).collect();

@@ -1,10 +1,11 @@
 //! The scheduler assigns a node to every PENDING task, or records why the task has to wait.
 //!
-//! `state` follows the store and tracks free resources, `place` decides, and `decision` writes. The rules for a
-//! single node are in `filter`, the choice among nodes in `spread`. Decisions are pure; only [`run`] uses the store.
+//! `state` follows the store and tracks free resources, `place` decides, and `decision` writes. The
+//! rules for a single node are in `filter`, the choice among nodes in `spread`. Decisions are pure;
+//! only [`run`] uses the store.
 //!
-//! A decision updates the state at once, so the next pass does not wait for the write of the last one. The
-//! transaction checks again that the task is pending and the node unchanged.
+//! A decision updates the state at once, so the next pass does not wait for the write of the last
+//! one. The transaction checks again that the task is pending and the node unchanged.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -45,7 +46,8 @@ pub use state::SchedulerState;
 
 /// Decisions per pass: a few transactions, so that the first ones do not wait for the last.
 pub const DECISIONS_MAX: usize = 2_000;
-/// Passes being written at a time. A few keep the log busy while the next one is decided; more would only queue.
+/// Passes being written at a time. A few keep the log busy while the next one is decided; more
+/// would only queue.
 const WRITES_MAX: usize = 4;
 /// Pause before the scheduler begins again after the store refused a write.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -53,7 +55,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// A written pass, with the result of each decision.
 type Written = Vec<(Decision, Result<decision::Outcome, UpdateError<decision::WriteError>>)>;
 
-/// Schedules while this manager leads. Never returns; safe to drop: the next leader continues from the store.
+/// Schedules while this manager leads. Never returns; safe to drop: the next leader continues from
+/// the store.
 pub async fn run(store: Store, clock: Clock) {
     loop {
         let (view, watcher) = store.watch(Selector::kinds(&[Kind::Node, Kind::Task]));

@@ -13,7 +13,8 @@ use skep_proto::{
 use super::requirements::{GroupSpec, HostPort};
 use crate::placement::{GenericPool, Reservation, node_accepts_tasks};
 
-/// Index of a node in `Nodes`. Dense, so that per-node data can be an array, and reused after the node is removed.
+/// Index of a node in `Nodes`. Dense, so that per-node data can be an array, and reused after the
+/// node is removed.
 pub type NodeIndex = u32;
 
 /// A node and its free resources.
@@ -28,7 +29,8 @@ pub struct NodeInfo {
     free_nano_cpus: i64,
     free_memory_bytes: i64,
     free_generic: GenericPool,
-    /// Ports in use, and how many tasks have each: an old task and the one that replaces it may overlap.
+    /// Ports in use, and how many tasks have each: an old task and the one that replaces it may
+    /// overlap.
     ports: HashMap<HostPort, u32>,
     /// Tasks that hold something here.
     tasks: HashSet<TaskId>,
@@ -126,8 +128,8 @@ impl NodeInfo {
         &self.free_generic
     }
 
-    /// Whether the reserved resources are free. Resources that are not reserved do not matter, even if they are
-    /// negative.
+    /// Whether the reserved resources are free. Resources that are not reserved do not matter, even
+    /// if they are negative.
     pub fn has_room(&self, wanted: &Reservation) -> bool {
         (wanted.nano_cpus == 0 || wanted.nano_cpus <= self.free_nano_cpus)
             && (wanted.memory_bytes == 0 || wanted.memory_bytes <= self.free_memory_bytes)
@@ -189,8 +191,8 @@ impl Nodes {
         self.by_id.len()
     }
 
-    /// Adds or updates a node. `usages` returns the usage of a task; it is called only if the reported resources
-    /// changed.
+    /// Adds or updates a node. `usages` returns the usage of a task; it is called only if the
+    /// reported resources changed.
     pub fn put<'a>(
         &mut self,
         id: NodeId,
@@ -261,8 +263,8 @@ impl Nodes {
         info.active += u32::from(usage.active);
     }
 
-    /// Frees a task's resources. Generic resources cannot simply be added back, because the node may report others by
-    /// now, so they are recomputed from the remaining tasks.
+    /// Frees a task's resources. Generic resources cannot simply be added back, because the node
+    /// may report others by now, so they are recomputed from the remaining tasks.
     pub fn release<'a>(
         &mut self,
         index: NodeIndex,

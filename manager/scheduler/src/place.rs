@@ -1,8 +1,8 @@
 //! One scheduling pass: re-evaluates changed nodes, assigns tasks, and records why the others wait.
 //!
-//! The cost follows the changes. A group without a suitable node is checked again only against changed nodes, and is
-//! scheduled again only if one of them fits. A group costs one evaluation of every node; each of its tasks then costs
-//! one look-up of the best node.
+//! The cost follows the changes. A group without a suitable node is checked again only against
+//! changed nodes, and is scheduled again only if one of them fits. A group costs one evaluation of
+//! every node; each of its tasks then costs one look-up of the best node.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -27,15 +27,16 @@ use super::{
 };
 use crate::placement::label;
 
-/// Tasks of one group before the next group has its turn, so that small services do not wait for large ones.
+/// Tasks of one group before the next group has its turn, so that small services do not wait for
+/// large ones.
 const TASKS_PER_TURN_MAX: usize = 1_000;
-/// Minimum time between two status texts for the waiting tasks of a group. Otherwise a cluster with unstable nodes
-/// would rewrite every waiting task for each of their changes.
+/// Minimum time between two status texts for the waiting tasks of a group. Otherwise a cluster with
+/// unstable nodes would rewrite every waiting task for each of their changes.
 pub const STATUS_TEXT_INTERVAL: Duration = Duration::from_secs(2);
 
 impl SchedulerState {
-    /// Decides on at most about `max` tasks; fewer mean that nothing more can be done until something changes, or until
-    /// [`status_texts_due`](Self::status_texts_due).
+    /// Decides on at most about `max` tasks; fewer mean that nothing more can be done until
+    /// something changes, or until [`status_texts_due`](Self::status_texts_due).
     pub fn decide(&mut self, now: SystemTime, max: usize) -> Vec<Decision> {
         let mut out: Vec<Decision> =
             self.unwanted.drain(..).map(|task| Decision::Stop { task }).collect();
@@ -81,8 +82,8 @@ impl SchedulerState {
         }
     }
 
-    /// Assigns tasks of a group until its turn is over, no task is left, or no node fits. Those with a planned node come
-    /// first.
+    /// Assigns tasks of a group until its turn is over, no task is left, or no node fits. Those
+    /// with a planned node come first.
     fn place(&mut self, key: GroupKey, max: usize, now: SystemTime, out: &mut Vec<Decision>) {
         let Some(group) = self.groups.get_mut(&key) else { return };
         if group.queue.is_empty() {
@@ -132,8 +133,8 @@ impl SchedulerState {
         }
     }
 
-    /// Writes status texts to waiting tasks. A new task gets its text at once; a changed text is delayed until the
-    /// last one is old enough.
+    /// Writes status texts to waiting tasks. A new task gets its text at once; a changed text is
+    /// delayed until the last one is old enough.
     fn update_status_texts(&mut self, now: SystemTime, max: usize, out: &mut Vec<Decision>) {
         for key in std::mem::take(&mut self.status_due) {
             let Some(group) = self.groups.get_mut(&key) else { continue };
@@ -226,7 +227,8 @@ struct Placement<'a> {
 }
 
 impl Placement<'_> {
-    /// Assigns tasks to the nodes that were planned for them. Where that does not fit, they are placed as others.
+    /// Assigns tasks to the nodes that were planned for them. Where that does not fit, they are
+    /// placed as others.
     fn place_planned(&mut self, group: &mut TaskGroup) {
         while self.room > 0
             && let Some((queued, node)) = group.planned.pop_first()

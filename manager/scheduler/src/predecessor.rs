@@ -1,5 +1,5 @@
-//! Detects tasks that can never start: they need a port, resources or a slot that only their predecessor has, which
-//! runs until the new task does (`--update-order start-first`).
+//! Detects tasks that can never start: they need a port, resources or a slot that only their
+//! predecessor has, which runs until the new task does (`--update-order start-first`).
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -15,8 +15,8 @@ use super::{
 pub const STOP_FIRST: &str =
     "it needs what the old task still uses: set `--update-order stop-first`";
 
-/// Whether no node fits the task now, but one would without its predecessors `before`. The state is unchanged
-/// afterwards.
+/// Whether no node fits the task now, but one would without its predecessors `before`. The state is
+/// unchanged afterwards.
 pub fn waits_for_predecessor(
     state: &mut SchedulerState,
     task: &Task,

@@ -11,12 +11,12 @@ use skep_proto::{
 
 use crate::placement::{Constraints, Reservation};
 
-/// Maximum number of nested spread preferences. No topology has as many levels, and the largest spec could name tens
-/// of thousands.
+/// Maximum number of nested spread preferences. No topology has as many levels, and the largest
+/// spec could name tens of thousands.
 pub const PREFERENCES_MAX: usize = 16;
 
-/// Tasks that ask for the same: those of one service and one version of its spec. A task without such a version stands
-/// alone, under its own id.
+/// Tasks that ask for the same: those of one service and one version of its spec. A task without
+/// such a version stands alone, under its own id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupKey {
     owner: Id,
@@ -97,7 +97,8 @@ pub struct Requirements {
     pub ports: Vec<HostPort>,
     /// At most as many tasks of the service on one node; 0 for any number.
     pub max_replicas: u64,
-    /// Placement constraints. `None` if they are invalid, which no manager accepts; then no node fits.
+    /// Placement constraints. `None` if they are invalid, which no manager accepts; then no node
+    /// fits.
     pub constraints: Option<Constraints>,
     /// Platforms that the image is made for; empty for any.
     pub platforms: Vec<Platform>,

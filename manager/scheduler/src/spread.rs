@@ -1,9 +1,10 @@
 //! Spreading: the choice among the suitable nodes.
 //!
-//! Preferences form a tree: each level groups the nodes by the value of a label, with an empty value for nodes
-//! without it. A task goes to the branch with the fewest tasks of its service, and so on down to a leaf, and there to
-//! the node with the lowest [`Rank`]. Branches without a suitable node are skipped. Each level is a heap, so a task
-//! costs the logarithm of the number of nodes.
+//! Preferences form a tree: each level groups the nodes by the value of a label, with an empty
+//! value for nodes without it. A task goes to the branch with the fewest tasks of its service, and
+//! so on down to a leaf, and there to the node with the lowest [`Rank`]. Branches without a
+//! suitable node are skipped. Each level is a heap, so a task costs the logarithm of the number of
+//! nodes.
 
 use std::{
     cmp::Reverse,
@@ -18,7 +19,8 @@ pub const FAILURES_MAX: u32 = 5;
 /// Sort key of candidate nodes; the lowest wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rank {
-    /// Recent failures of the service on the node, if there are at least [`FAILURES_MAX`]; otherwise zero.
+    /// Recent failures of the service on the node, if there are at least [`FAILURES_MAX`];
+    /// otherwise zero.
     failures: u32,
     /// Active tasks of the service there.
     of_service: u32,
@@ -104,8 +106,8 @@ pub struct TreeBuilder<'a> {
 }
 
 impl<'a> TreeBuilder<'a> {
-    /// Adds a node with its number of tasks of the service, and its rank if it is suitable. `path` has its label
-    /// values for the preferences, outermost first.
+    /// Adds a node with its number of tasks of the service, and its rank if it is suitable. `path`
+    /// has its label values for the preferences, outermost first.
     pub fn add(
         &mut self,
         path: impl IntoIterator<Item = &'a str>,

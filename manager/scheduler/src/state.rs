@@ -1,7 +1,9 @@
-//! The scheduler's state: nodes with their free resources, tasks that use them, and tasks that wait for a node.
+//! The scheduler's state: nodes with their free resources, tasks that use them, and tasks that wait
+//! for a node.
 //!
-//! A decision counts from the moment it is made ([`super::place`]); its commit changes nothing more. Decisions that
-//! were not written are reverted ([`SchedulerState::revert`]). All of it can be rebuilt from a view of the store.
+//! A decision counts from the moment it is made ([`super::place`]); its commit changes nothing
+//! more. Decisions that were not written are reverted ([`SchedulerState::revert`]). All of it can
+//! be rebuilt from a view of the store.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet, VecDeque},
@@ -25,8 +27,8 @@ use super::{
     task_group::TaskGroup,
 };
 
-/// Groups without waiting tasks that keep their filter results. The next task of a service that is updated or
-/// restarted then needs no new evaluation.
+/// Groups without waiting tasks that keep their filter results. The next task of a service that is
+/// updated or restarted then needs no new evaluation.
 const GROUPS_REMEMBERED_MAX: usize = 32;
 
 /// A task that the scheduler tracks.
@@ -179,7 +181,8 @@ impl SchedulerState {
         self.changed_nodes.insert(index);
     }
 
-    /// Updates a task. A task with a node never becomes pending again: such an event is older than the decision.
+    /// Updates a task. A task with a node never becomes pending again: such an event is older than
+    /// the decision.
     pub fn put_task(&mut self, id: TaskId, task: &Task, now: SystemTime) {
         let state = task::state(task);
         if state < i32::from(TaskState::Pending) {
@@ -204,7 +207,8 @@ impl SchedulerState {
         }
     }
 
-    /// Reverts a decision that was not written. The current task follows with [`put_task`](Self::put_task).
+    /// Reverts a decision that was not written. The current task follows with
+    /// [`put_task`](Self::put_task).
     pub fn revert(&mut self, id: TaskId) {
         self.forget(id);
     }

@@ -27,7 +27,8 @@ pub struct TaskGroup {
     pub planned: BTreeMap<(u64, TaskId), NodeId>,
     /// Waiting tasks that need a status text. Some may have a node by now.
     pub without_status: VecDeque<TaskId>,
-    /// The status text of waiting tasks; empty if none has waited since the last time that all had nodes.
+    /// The status text of waiting tasks; empty if none has waited since the last time that all had
+    /// nodes.
     pub text: Arc<str>,
     /// When the text changed last.
     pub text_changed: SystemTime,

@@ -1,12 +1,13 @@
 //! The gossip port of Docker Engines, on a manager's machine.
 //!
-//! Engines with overlay networks find each other by gossip. To join, they dial the gossip port of the managers that
-//! they know from their sessions; a stock manager is an engine and takes part. Our managers do not, but `relay`
-//! forwards the connection to an engine.
+//! Engines with overlay networks find each other by gossip. To join, they dial the gossip port of
+//! the managers that they know from their sessions; a stock manager is an engine and takes part.
+//! Our managers do not, but `relay` forwards the connection to an engine.
 //!
-//! An engine on this machine needs the port itself. It tries to bind it when it gets the swarm's keys, and then not
-//! again for hours. So the port is left free for it as long as the cluster has its node, even while it is down;
-//! `local_engine` finds that node. Connections to the port then reach that engine.
+//! An engine on this machine needs the port itself. It tries to bind it when it gets the swarm's
+//! keys, and then not again for hours. So the port is left free for it as long as the cluster has
+//! its node, even while it is down; `local_engine` finds that node. Connections to the port then
+//! reach that engine.
 
 mod local_engine;
 mod relay;
@@ -42,8 +43,8 @@ pub struct GossipPortHolder {
     pub engine: String,
 }
 
-/// Relays engines that dial `own` to others, unless an engine on this machine has the port. Publishes the state to
-/// `holder`. Never returns; safe to drop: interrupted engines join again.
+/// Relays engines that dial `own` to others, unless an engine on this machine has the port.
+/// Publishes the state to `holder`. Never returns; safe to drop: interrupted engines join again.
 pub async fn run(
     store: Store,
     group: Arc<dyn RaftGroup>,
@@ -114,7 +115,8 @@ fn tell(holder: &watch::Sender<GossipPortHolder>, now: GossipPortHolder, addr: S
     }
 }
 
-/// Resolves when an engine came to this machine or left it. Other changes of nodes cost nothing more.
+/// Resolves when an engine came to this machine or left it. Other changes of nodes cost nothing
+/// more.
 async fn engine_moved(watcher: &mut Watcher, machine: &BTreeSet<IpAddr>) {
     // An error means that there were too many changes to list.
     while let Ok(commit) = watcher.next().await {

@@ -1,5 +1,5 @@
-//! The key manager. It creates the keys that engines use for their gossip and for encrypted overlay networks, and
-//! rotates them. Nodes get them with the session messages.
+//! The key manager. It creates the keys that engines use for their gossip and for encrypted overlay
+//! networks, and rotates them. Nodes get them with the session messages.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 /// The subsystems, as engines name them.
 const SUBSYSTEMS: [&str; 2] = ["networking:gossip", "networking:ipsec"];
-/// Keys of each subsystem. Engines take the second newest as the primary one and fail with fewer than two: so the keys
-/// before and after it are known everywhere while a rotation spreads.
+/// Keys of each subsystem. Engines take the second newest as the primary one and fail with fewer
+/// than two: so the keys before and after it are known everywhere while a rotation spreads.
 const KEYS_EACH: usize = 3;
 /// Bytes of an AES-128 key.
 const KEY_BYTES: usize = 16;
@@ -23,8 +23,8 @@ const CLOCK_START_MAX: u64 = 65_536;
 /// Pause before a write that was refused is tried again.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Manages the network keys while this manager leads: creates missing ones, and replaces the oldest of each subsystem
-/// every twelve hours. Never returns; safe to drop.
+/// Manages the network keys while this manager leads: creates missing ones, and replaces the oldest
+/// of each subsystem every twelve hours. Never returns; safe to drop.
 pub async fn run(store: Store, mut rng: impl CryptoRng + Send) {
     write(&store, |cluster| complete(cluster, &mut rng)).await;
     let mut next = Instant::now() + ROTATION_INTERVAL;

@@ -1,5 +1,6 @@
-//! The role manager. It sets each node's role to the desired one, and removes demoted managers and managers without a
-//! node from the raft group, also those whose join was underway when they were demoted or removed. Before that it updates what [pairs](crate::pairing) derive from roles.
+//! The role manager. It sets each node's role to the desired one, and removes demoted managers and
+//! managers without a node from the raft group, also those whose join was underway when they were
+//! demoted or removed. Before that it updates what [pairs](crate::pairing) derive from roles.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -192,7 +193,8 @@ fn differing(node: &Arc<Node>) -> Option<NodeId> {
     (node.role() != desired_role(node)).then(|| node.id.parse().ok()).flatten()
 }
 
-/// The next step for a node. `removable` tells whether the group would keep its quorum without a member.
+/// The next step for a node. `removable` tells whether the group would keep its quorum without a
+/// member.
 fn next_step(
     node: &Node,
     member: Option<&MemberState>,

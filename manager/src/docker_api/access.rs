@@ -43,7 +43,8 @@ impl Access {
     }
 }
 
-/// Copies the access of the engine's socket to ours, so that the same users and containers can open both.
+/// Copies the access of the engine's socket to ours, so that the same users and containers can open
+/// both.
 pub struct EngineAccess {
     engine: PathBuf,
     sockets: Vec<PathBuf>,

@@ -11,7 +11,8 @@ use tracing::info;
 
 use crate::{options::EngineOption, systemd::is_same_file};
 
-/// Docker's default, and the path that the documentation gives the engine when Skep takes the default.
+/// Docker's default, and the path that the documentation gives the engine when Skep takes the
+/// default.
 const SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker-engine.sock"];
 /// The snap package does not put `dockerd` on the search path.
 const SNAP_BIN: &str = "/snap/docker/current/bin";

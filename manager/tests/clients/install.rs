@@ -10,7 +10,8 @@ use skep_testkit::{
     packages::{self, pip},
 };
 
-/// The folder with Python packages, for `PYTHONPATH`; `None` if they cannot be had and not all tests are required.
+/// The folder with Python packages, for `PYTHONPATH`; `None` if they cannot be had and not all
+/// tests are required.
 pub fn python_packages(name: &str, packages: &[&str]) -> Option<PathBuf> {
     packages::python_packages(&folder(), name, packages)
 }

@@ -23,7 +23,8 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Starts both; neither is in a swarm. `None` if this or one of the programs is missing, unless all tests are required.
+    /// Starts both; neither is in a swarm. `None` if this or one of the programs is missing, unless
+    /// all tests are required.
     pub async fn start(programs: &[&str]) -> Option<Machine> {
         if docker_hosts::skipped() || skipped(missing("clients of Docker's API", programs)) {
             return None;

@@ -1,4 +1,5 @@
-//! A swarm whose managers lose their disks and are restored from a backup. Its engines keep their containers.
+//! A swarm whose managers lose their disks and are restored from a backup. Its engines keep their
+//! containers.
 
 use skep_testkit::skepd_process::Skepd;
 use tokio::task::block_in_place;

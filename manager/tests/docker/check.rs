@@ -1,5 +1,5 @@
-//! `skep takeover check` against stock managers: it finds problems, changes nothing, and its advice keeps containers
-//! running.
+//! `skep takeover check` against stock managers: it finds problems, changes nothing, and its advice
+//! keeps containers running.
 
 use std::{collections::BTreeMap, process::Command};
 
@@ -82,7 +82,8 @@ async fn problems_are_found_and_fixed_without_replacing_a_container() {
     assert_eq!(severity("quorum-margin"), Some("warns"), "{found:?}");
     assert_eq!(severity("swarm-port"), Some("warns"), "{found:?}");
     assert_eq!(severity("even-managers"), Some("note"), "{found:?}");
-    // The first manager of a stock swarm issues its own certificate, so the managers have none stored.
+    // The first manager of a stock swarm issues its own certificate, so the managers have none
+    // stored.
     assert_eq!(severity("node-certificate"), Some("unchecked"), "{found:?}");
     assert_eq!(found.len(), 5, "nothing else is in the way: {found:?}");
 

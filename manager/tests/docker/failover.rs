@@ -37,7 +37,8 @@ async fn an_engine_of_the_leader_stays_ready_when_the_leader_is_killed() {
     swarm.cluster.managers[leader].kill();
     let killed = Instant::now();
 
-    // Watch until the new leader has marked the dead manager as down. By then it would have marked the engine too.
+    // Watch until the new leader has marked the dead manager as down. By then it would have marked
+    // the engine too.
     let (engine, survivor) = (swarm.engine(0), &swarm.cluster.managers[survivor]);
     let mut in_session = None;
     let mut not_ready_since = None;

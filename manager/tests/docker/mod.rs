@@ -1,6 +1,6 @@
-//! Stock Docker Engines as workers of a Skep cluster, and as managers beside Skep managers. Each test starts engines
-//! and managers in its own network namespaces. Without root or an engine it is skipped, or fails if
-//! `SKEP_TEST_REQUIRE_ALL` is set.
+//! Stock Docker Engines as workers of a Skep cluster, and as managers beside Skep managers. Each
+//! test starts engines and managers in its own network namespaces. Without root or an engine it is
+//! skipped, or fails if `SKEP_TEST_REQUIRE_ALL` is set.
 
 mod api;
 mod api_requests;

@@ -7,7 +7,8 @@ use tonic::Code;
 
 use crate::docker::support::{MANAGERS, heartbeat, identity_of, node_of, swarm, wait_for_log};
 
-/// Timeout for the engine to notice: its session ends with the removal, not with its next heartbeat.
+/// Timeout for the engine to notice: its session ends with the removal, not with its next
+/// heartbeat.
 const NOTICE_LIMIT: Duration = Duration::from_secs(4);
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,5 @@
-//! Helpers for tests with stock managers: engines that manage a swarm, and `skepd` processes beside them.
+//! Helpers for tests with stock managers: engines that manage a swarm, and `skepd` processes beside
+//! them.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use skep_ca::connect;
@@ -22,7 +23,8 @@ const WRITERS: usize = 16;
 /// Entries that a stock leader keeps for slow followers after a snapshot.
 const KEPT_ENTRIES: usize = 500;
 
-/// Starts engines: `managers` of them form a swarm, the others are not part of one. `None` if engines cannot run here.
+/// Starts engines: `managers` of them form a swarm, the others are not part of one. `None` if
+/// engines cannot run here.
 pub async fn stock_swarm(managers: usize, others: usize) -> Option<Swarm> {
     let swarm = swarm_of(0, &vec![PLAIN; managers + others]).await?;
     let (first, members) = (swarm.engine(0), &swarm.engines.hosts()[1..managers]);
@@ -34,7 +36,8 @@ pub async fn stock_swarm(managers: usize, others: usize) -> Option<Swarm> {
 }
 
 impl Swarm {
-    /// Starts `skepd` in a namespace beside the engines. It is not part of a swarm. Drop it before the engines.
+    /// Starts `skepd` in a namespace beside the engines. It is not part of a swarm. Drop it before
+    /// the engines.
     pub async fn start_skepd(&mut self, hostname: &str) -> Skepd {
         Skepd::start(self.skepd_options(hostname)).await.unwrap()
     }
@@ -105,8 +108,8 @@ pub async fn create_configs(
     stream::iter(0..count).map(create).buffer_unordered(WRITERS).try_collect().await
 }
 
-/// Writes enough for a stock leader to take a snapshot and drop the beginning of the log. New members then need the
-/// snapshot.
+/// Writes enough for a stock leader to take a snapshot and drop the beginning of the log. New
+/// members then need the snapshot.
 pub async fn compact_log(leader: &DockerHost) {
     let control = control(leader);
     create_configs(&control, "before-compaction", KEPT_ENTRIES + 60).await.unwrap();
@@ -114,8 +117,8 @@ pub async fn compact_log(leader: &DockerHost) {
     create_configs(&control, "after-compaction", 15).await.unwrap();
 }
 
-/// Makes all managers take a snapshot after this many entries, and keep no more of the log: a member that was away then
-/// needs a snapshot.
+/// Makes all managers take a snapshot after this many entries, and keep no more of the log: a
+/// member that was away then needs a snapshot.
 pub async fn keep_short_log(control: &ControlClient<Channel>, entries: u64) {
     let mut control = control.clone();
     let listed = control.list_clusters(ListClustersRequest::default()).await.unwrap();

@@ -25,7 +25,8 @@ use tokio::{
 };
 use tonic::{Request, Status};
 
-/// Timeout for engines to reach a state. That may take several containers in a row, and 20 s for each on a busy machine.
+/// Timeout for engines to reach a state. That may take several containers in a row, and 20 s for
+/// each on a busy machine.
 pub const ENGINE_LIMIT: Duration = Duration::from_secs(150);
 /// Timeout of a call.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
@@ -44,11 +45,13 @@ pub enum Load {
     Waits = 1,
     /// It starts containers all the time.
     Works = 2,
-    /// It fails if engines or a proxy are seconds late, so no other test with engines runs beside it.
+    /// It fails if engines or a proxy are seconds late, so no other test with engines runs beside
+    /// it.
     Alone = 7,
 }
 
-/// Keeps two cores busy. With more tests at once, each would only take longer and miss its timeouts.
+/// Keeps two cores busy. With more tests at once, each would only take longer and miss its
+/// timeouts.
 static ROOM: Semaphore = Semaphore::const_new(Load::Alone as usize);
 
 impl Load {
@@ -258,7 +261,8 @@ pub fn identity_of(engine: &DockerHost) -> SecurityConfig {
     replica::identity(&engine.swarm_dir())
 }
 
-/// A heartbeat for a nonexistent session with this certificate. The error shows how the manager treats the caller.
+/// A heartbeat for a nonexistent session with this certificate. The error shows how the manager
+/// treats the caller.
 pub async fn heartbeat(identity: &SecurityConfig, manager: &Skepd) -> Status {
     let dial = connect::Dial::new(identity.client_config(), PeerName::Manager);
     let channel = dial.connect(&manager.addr().to_string()).await.unwrap();

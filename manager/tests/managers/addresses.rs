@@ -1,5 +1,5 @@
-//! Kills the leader while it allocates addresses for the tasks of a service. Whenever this happens, the next leader
-//! allocates no address twice and loses none.
+//! Kills the leader while it allocates addresses for the tasks of a service. Whenever this happens,
+//! the next leader allocates no address twice and loses none.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -22,7 +22,8 @@ const MANAGERS: usize = 3;
 const WORKERS: usize = 4;
 const TASKS: usize = 20;
 const SUBNET: &str = "10.99.0.0/27";
-/// Addresses for tasks in the subnet: 30 without the first and the last, the gateway, the service, and one per worker.
+/// Addresses for tasks in the subnet: 30 without the first and the last, the gateway, the service,
+/// and one per worker.
 const FOR_TASKS: usize = 30 - 2 - WORKERS;
 /// Timeout that includes an election, the return of the workers and a busy machine.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -85,8 +86,8 @@ impl Scene {
         .await;
     }
 
-    /// Waits until exactly `count` tasks are wanted and running, each with a unique address. Returns the addresses of
-    /// the tasks.
+    /// Waits until exactly `count` tasks are wanted and running, each with a unique address.
+    /// Returns the addresses of the tasks.
     async fn wait_running(&self, service: &str, count: usize) -> BTreeSet<String> {
         let running = self
             .wait(&format!("{count} tasks to run"), async || {

@@ -1,4 +1,5 @@
-//! Managers that do not come back are demoted by the leader when the others are better off without them.
+//! Managers that do not come back are demoted by the leader when the others are better off without
+//! them.
 
 use std::time::Duration;
 

@@ -17,7 +17,8 @@ use crate::managers::{
     support::{cluster, create, create_surely, names},
 };
 
-/// Writes through another manager while the leader ends by `end`. Every acknowledged write must exist once.
+/// Writes through another manager while the leader ends by `end`. Every acknowledged write must
+/// exist once.
 async fn leader_ends(mut cluster: SkepdCluster, end: impl AsyncFnOnce(&mut SkepdCluster, usize)) {
     let leader = cluster.leader().await.unwrap();
     let survivor = (leader + 1) % cluster.managers.len();

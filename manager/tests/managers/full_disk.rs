@@ -1,5 +1,5 @@
-//! A manager whose disk is full cannot join, and leaves no member behind that the quorum would count. One that has room for its
-//! log goes on without room for a snapshot.
+//! A manager whose disk is full cannot join, and leaves no member behind that the quorum would
+//! count. One that has room for its log goes on without room for a snapshot.
 
 use std::cell::Cell;
 
@@ -69,7 +69,8 @@ async fn a_manager_goes_on_when_its_next_snapshot_does_not_fit() {
         written.set(written.get() + 1);
         create_large(manager, &format!("config-{}", written.get()), CONFIG_BYTES / 4).await
     };
-    // The next snapshot is due when the log has grown by half of the last one. So it is larger than that one, and the log is not.
+    // The next snapshot is due when the log has grown by half of the last one. So it is larger than
+    // that one, and the log is not.
     let short_log = async |manager: &Skepd| {
         write(manager).await?;
         let status = manager.raft_client().get_raft_status(GetRaftStatusRequest {}).await;

@@ -10,7 +10,8 @@ use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd, SkepdCluster, SkepdOption
 
 use crate::managers::support::{cluster, create, create_surely, skepd, start, update_node};
 
-/// Delay of what others send to the joiner, and of its answers. It takes seconds to connect, so it stays a learner meanwhile.
+/// Delay of what others send to the joiner, and of its answers. It takes seconds to connect, so it
+/// stays a learner meanwhile.
 const DELAY: Duration = Duration::from_millis(300);
 
 /// Begins to join a new manager, and returns when it is a learner.

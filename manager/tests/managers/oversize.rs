@@ -1,4 +1,5 @@
-//! Requests above the size limit: every manager refuses them with the same error, and writes nothing.
+//! Requests above the size limit: every manager refuses them with the same error, and writes
+//! nothing.
 
 use skep_proto::swarmkit::{Annotations, ConfigSpec, CreateConfigRequest};
 use tonic::Code;

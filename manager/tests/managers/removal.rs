@@ -1,5 +1,5 @@
-//! Managers that are demoted or removed: the quorum is protected, raft IDs are never reused, and removed managers can
-//! join again.
+//! Managers that are demoted or removed: the quorum is protected, raft IDs are never reused, and
+//! removed managers can join again.
 
 use std::path::Path;
 

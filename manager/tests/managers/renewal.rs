@@ -1,4 +1,5 @@
-//! Certificates with a lifetime of an hour, and a clock that is moved: all nodes renew in time, and calls continue.
+//! Certificates with a lifetime of an hour, and a clock that is moved: all nodes renew in time, and
+//! calls continue.
 
 use std::time::Duration;
 
@@ -9,8 +10,8 @@ use crate::managers::in_process::Member;
 
 /// The shortest certificate lifetime that a cluster accepts.
 const EXPIRY: Duration = Duration::from_secs(3600);
-/// More than the latest time for a renewal, at four fifths of two hours, which include the hour before the issue; and
-/// less than the expiry.
+/// More than the latest time for a renewal, at four fifths of two hours, which include the hour
+/// before the issue; and less than the expiry.
 const STEP: Duration = Duration::from_secs(45 * 60);
 /// All first certificates have expired after two steps.
 const STEPS: usize = 4;

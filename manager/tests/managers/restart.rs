@@ -203,7 +203,8 @@ async fn a_manager_restored_from_an_old_copy_joins_with_a_new_raft_id() {
     copy_folder(&log, copy.path());
     cluster.managers[old].restart().await.unwrap();
     create_surely(&cluster.managers[old], "since-then").await;
-    // The other two can commit that write alone, and the copy is outdated only once this manager has acknowledged it.
+    // The other two can commit that write alone, and the copy is outdated only once this manager
+    // has acknowledged it.
     wait_until_acknowledged(&cluster.managers[leader], before).await;
     cluster.managers[leader].wait_until_ready(3, 3).await.unwrap();
 

@@ -152,7 +152,8 @@ pub fn skep_succeeds(manager: &Skepd, words: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Waits for a log line that contains all of these texts. Logging is asynchronous, so it can lag behind the state.
+/// Waits for a log line that contains all of these texts. Logging is asynchronous, so it can lag
+/// behind the state.
 pub async fn wait_for_log(manager: &Skepd, texts: &[&str]) {
     let found = manager.wait_for("a log line", SETTLE_LIMIT, async |manager| {
         let log = std::fs::read_to_string(manager.log_path()).map_err(|error| error.to_string())?;

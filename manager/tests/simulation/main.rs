@@ -1,7 +1,8 @@
-//! Runs the real store and the manager's state machine in the raft simulation, with transactions pipelined on the
-//! store's head.
+//! Runs the real store and the manager's state machine in the raft simulation, with transactions
+//! pipelined on the store's head.
 //!
-//! `SKEP_SIM_SEEDS=1000 cargo test -p skepd --test simulation` runs more seeds, `SKEP_SIM_SEED=7` replays one.
+//! `SKEP_SIM_SEEDS=1000 cargo test -p skepd --test simulation` runs more seeds, `SKEP_SIM_SEED=7`
+//! replays one.
 
 mod machine;
 mod program;

@@ -1,6 +1,6 @@
-//! Clients of the store. Each write is one transaction that sets a register and increments a counter. The registers
-//! must be linearizable. The counter must include each acknowledged write once, and each write with an unknown outcome
-//! at most once.
+//! Clients of the store. Each write is one transaction that sets a register and increments a
+//! counter. The registers must be linearizable. The counter must include each acknowledged write
+//! once, and each write with an unknown outcome at most once.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -261,7 +261,8 @@ impl Program for Objects {
 
     fn gone(&mut self, _host: &Host, mut replica: Replica) {
         self.seen.append(&mut replica.seen);
-        // Pending writes get an error. After a crash they get none, and the clients know just as little.
+        // Pending writes get an error. After a crash they get none, and the clients know just as
+        // little.
         replica.following();
     }
 

@@ -21,7 +21,8 @@ use crate::{Reports, Samples};
 const INTERVAL: Duration = Duration::from_secs(10);
 /// One hour.
 const POINTS_MAX: usize = 360;
-/// The points of all series, 16 MiB. With more than 1,400 services and nodes, each has less than an hour.
+/// The points of all series, 16 MiB. With more than 1,400 services and nodes, each has less than an
+/// hour.
 const ALL_POINTS_MAX: usize = 1 << 19;
 
 /// Seconds since 1970, and the values. A plot needs no more precision.

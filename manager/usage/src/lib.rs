@@ -1,7 +1,8 @@
 //! What tasks use, in the memory of each manager.
 //!
-//! Nodes send their samples to all managers, so that any of them answers and a new leader has data at once. `reports` keeps the last
-//! report of each node, [`totals`] adds them up, `history` remembers sums for plots, and [`autoscale`] acts on them.
+//! Nodes send their samples to all managers, so that any of them answers and a new leader has data
+//! at once. `reports` keeps the last report of each node, [`totals`] adds them up, `history`
+//! remembers sums for plots, and [`autoscale`] acts on them.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

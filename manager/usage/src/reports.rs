@@ -56,7 +56,8 @@ impl Reports {
     }
 }
 
-/// The recent reports at one time. They are read by the tasks in the store, so a node's word counts only for its own tasks.
+/// The recent reports at one time. They are read by the tasks in the store, so a node's word counts
+/// only for its own tasks.
 #[derive(Default)]
 pub struct Samples(ByNode<Arc<NodeReport>>);
 

@@ -29,8 +29,8 @@ pub struct Selection<'t> {
     pub node: Option<&'t Node>,
 }
 
-/// A row for each group that has selected tasks, and why tasks lack samples. By node, and without other conditions, empty nodes
-/// have a row too.
+/// A row for each group that has selected tasks, and why tasks lack samples. By node, and without
+/// other conditions, empty nodes have a row too.
 pub fn totals(
     tables: &Tables,
     samples: &Samples,

@@ -9,11 +9,13 @@
 //! end block     empty
 //! ```
 //!
-//! Each block is compressed, and encrypted with AES-256-GCM under its number, so that a block that was changed, moved, left
-//! out or added does not open. The key comes from the passphrase and the salt. Without a passphrase it comes from the salt
-//! alone: the file then hides nothing, but damage is still found.
+//! Each block is compressed, and encrypted with AES-256-GCM under its number, so that a block that
+//! was changed, moved, left out or added does not open. The key comes from the passphrase and the
+//! salt. Without a passphrase it comes from the salt alone: the file then hides nothing, but damage
+//! is still found.
 //!
-//! [`Writer`] and [`Reader`] work on streams. [`NewFile`] puts a file in place only after it was read back.
+//! [`Writer`] and [`Reader`] work on streams. [`NewFile`] puts a file in place only after it was
+//! read back.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

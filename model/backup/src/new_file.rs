@@ -1,4 +1,5 @@
-//! Puts a backup in its place only when it is complete: written beside it, synced, read back, renamed.
+//! Puts a backup in its place only when it is complete: written beside it, synced, read back,
+//! renamed.
 
 use std::{
     fs::{self, File},
@@ -14,7 +15,8 @@ use crate::{BackupError, Passphrase, Reader};
 /// How the names of unfinished files begin. Only a crash leaves one behind.
 const UNFINISHED: &str = ".skep-backup-";
 
-/// A file that is not in its place yet. Nothing is left of it when it is dropped. Methods block on the disk.
+/// A file that is not in its place yet. Nothing is left of it when it is dropped. Methods block on
+/// the disk.
 pub struct NewFile {
     file: NamedTempFile,
     path: PathBuf,
@@ -22,8 +24,8 @@ pub struct NewFile {
 }
 
 impl NewFile {
-    /// Creates the file with mode 0600, in the folder of `path`. With `replace`, a regular file at `path` is replaced in
-    /// the end.
+    /// Creates the file with mode 0600, in the folder of `path`. With `replace`, a regular file at
+    /// `path` is replaced in the end.
     ///
     /// # Errors
     /// The file exists, or cannot be created.

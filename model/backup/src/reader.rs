@@ -41,7 +41,8 @@ impl<R: Read> Reader<R> {
         &self.facts
     }
 
-    /// Reads the next piece of the content into `piece`. Returns false at the end, which is certain to be the end.
+    /// Reads the next piece of the content into `piece`. Returns false at the end, which is certain
+    /// to be the end.
     ///
     /// # Errors
     /// The file is damaged, or cannot be read.

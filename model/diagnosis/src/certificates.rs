@@ -11,7 +11,8 @@ use crate::Severity;
 const NODE_CERTIFICATE_LIFE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 /// The root should outlive the node certificates of today, and those that follow them.
 const LIVES_LEFT_MIN: u32 = 2;
-/// Nodes renew between 50 and 80 percent of a certificate's life. Past this much of it something keeps them from it.
+/// Nodes renew between 50 and 80 percent of a certificate's life. Past this much of it something
+/// keeps them from it.
 const OVERDUE_PERCENT: u32 = 90;
 
 /// When the swarm's root certificate ends.

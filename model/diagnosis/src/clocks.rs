@@ -1,4 +1,5 @@
-//! Clocks. Certificates begin an hour before they are issued, so clocks that differ by more shut nodes out.
+//! Clocks. Certificates begin an hour before they are issued, so clocks that differ by more shut
+//! nodes out.
 
 use std::time::Duration;
 

@@ -11,7 +11,8 @@ use rustix::fs::{Mode, OFlags};
 
 use crate::{Finding, Severity, finding::command};
 
-/// Free space with which skepd can hold the log and three snapshots of a small swarm. It stops when it cannot write.
+/// Free space with which skepd can hold the log and three snapshots of a small swarm. It stops when
+/// it cannot write.
 const FREE_BYTES_MIN: u64 = 256 << 20;
 /// The free space that a swarm with 100,000 tasks needs.
 const FREE_BYTES_ENOUGH: u64 = 2 << 30;
@@ -56,8 +57,8 @@ pub fn check_free(dir: &Path, free_bytes: Result<u64, &str>) -> Option<Finding> 
     Some(finding.commands([command(["df", "-h", &existing(dir).display().to_string()])]))
 }
 
-/// How long a small write takes until it is on the disk. The file has no name, so nothing is left behind. An error also if
-/// the file system has no such files.
+/// How long a small write takes until it is on the disk. The file has no name, so nothing is left
+/// behind. An error also if the file system has no such files.
 pub fn sync_time(dir: &Path) -> io::Result<Duration> {
     let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
     let mut file = File::from(rustix::fs::open(dir, flags, Mode::RUSR | Mode::WUSR)?);

@@ -135,7 +135,8 @@ pub fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// A command line for a shell. Each word is quoted where it has to be, so that names given by users stay text.
+/// A command line for a shell. Each word is quoted where it has to be, so that names given by users
+/// stay text.
 pub fn command<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
     // A NUL is all that quoting cannot express; no name and no constraint has one.
     shlex::Quoter::new().allow_nul(true).join(words).unwrap_or_default()

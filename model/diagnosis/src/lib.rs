@@ -1,7 +1,8 @@
 //! Findings: what is wrong with a swarm and what to do about it.
 //!
-//! The rules here are shared by `skepd`, which diagnoses its swarm, and `skep takeover check`, which looks at one of stock
-//! managers. They are pure functions; only [`disk`] and [`machine`] read from the machine.
+//! The rules here are shared by `skepd`, which diagnoses its swarm, and `skep takeover check`,
+//! which looks at one of stock managers. They are pure functions; only [`disk`] and [`machine`]
+//! read from the machine.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

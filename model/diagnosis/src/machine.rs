@@ -7,8 +7,8 @@ use skep_proto::skep::DiagnosisMachine;
 
 use crate::disk;
 
-/// Looks at the machine, and at the file system of the state folder. What cannot be read stays 0. Blocks while it writes to
-/// the disk.
+/// Looks at the machine, and at the file system of the state folder. What cannot be read stays 0.
+/// Blocks while it writes to the disk.
 pub fn look(state_dir: &Path) -> DiagnosisMachine {
     let mut machine = DiagnosisMachine {
         system: system(),

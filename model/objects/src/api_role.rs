@@ -6,7 +6,8 @@ use skep_proto::swarmkit::Annotations;
 
 use crate::labels::API_ROLE;
 
-/// Whether a service with these annotations gets the discovery socket. Any value counts, so that none gives more.
+/// Whether a service with these annotations gets the discovery socket. Any value counts, so that
+/// none gives more.
 pub fn is_limited(annotations: Option<&Annotations>) -> bool {
     annotations.is_some_and(|annotations| annotations.labels.contains_key(API_ROLE))
 }

@@ -74,7 +74,8 @@ pub fn replicas(spec: &ServiceSpec) -> Option<u64> {
     }
 }
 
-/// Gives an autoscaled spec the `current` replicas in place of its own, within its limits. Deployments and rollbacks do that.
+/// Gives an autoscaled spec the `current` replicas in place of its own, within its limits.
+/// Deployments and rollbacks do that.
 pub fn keep_replicas(spec: &mut ServiceSpec, current: Option<u64>) {
     let policy = ServiceSettings::of(spec).autoscale_policy();
     if let (Ok(Some(policy)), Some(Mode::Replicated(mode))) = (policy, &mut spec.mode) {
@@ -82,7 +83,8 @@ pub fn keep_replicas(spec: &mut ServiceSpec, current: Option<u64>) {
     }
 }
 
-/// The same for an update. Its own replicas count if it scales to 0 or from 0, which stops or starts the service.
+/// The same for an update. Its own replicas count if it scales to 0 or from 0, which stops or
+/// starts the service.
 pub fn keep_replicas_in_update(spec: &mut ServiceSpec, current: Option<u64>) {
     let kept = current.filter(|current| *current > 0 && replicas(spec) != Some(0));
     keep_replicas(spec, kept);

@@ -15,7 +15,8 @@ use crate::{
 pub struct CanaryPolicy {
     /// There is at least one step.
     steps: Vec<NodeShare>,
-    /// How long the canaries of a step must be healthy until they are promoted; `None` if the operator does that.
+    /// How long the canaries of a step must be healthy until they are promoted; `None` if the
+    /// operator does that.
     pub promote_after: Option<Duration>,
     /// The query that gates each step.
     pub gate: Option<Gate>,
@@ -49,8 +50,8 @@ impl CanaryPolicy {
         self.steps.len() as u32
     }
 
-    /// The number of canaries at a step, for a service with `tasks` tasks. A share is rounded down, but not to 0, and no
-    /// step has fewer than an earlier one.
+    /// The number of canaries at a step, for a service with `tasks` tasks. A share is rounded down,
+    /// but not to 0, and no step has fewer than an earlier one.
     pub fn canaries(&self, step: u32, tasks: usize) -> usize {
         let count = |share: &NodeShare| match *share {
             NodeShare::Count(count) => count,

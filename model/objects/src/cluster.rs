@@ -14,13 +14,14 @@ use skep_store::Tables;
 pub const NAME: &str = "default";
 /// Subsystem of the managers' unlock key.
 pub const UNLOCK_KEY_SUBSYSTEM: &str = "swarm-manager";
-/// The expiry of a blacklist entry that stays for ever: the end of the year 9999. An entry must have one. Otherwise it is
-/// encoded without a value, and a stock manager that reads it panics.
+/// The expiry of a blacklist entry that stays for ever: the end of the year 9999. An entry must
+/// have one. Otherwise it is encoded without a value, and a stock manager that reads it panics.
 pub const NEVER: Timestamp = Timestamp { seconds: 253_402_300_799, nanos: 0 };
 
 /// Address pool of a cluster that names none.
 pub const DEFAULT_ADDRESS_POOL: &str = "10.0.0.0/8";
-/// Prefix length of the subnets that are cut from the address pools, unless the cluster says otherwise.
+/// Prefix length of the subnets that are cut from the address pools, unless the cluster says
+/// otherwise.
 pub const DEFAULT_SUBNET_SIZE: u8 = 24;
 /// UDP port of VXLAN traffic, unless the cluster says otherwise (RFC 7348).
 pub const DEFAULT_DATA_PATH_PORT: u32 = 4789;
@@ -29,12 +30,13 @@ pub const DEFAULT_TASK_HISTORY: i64 = 5;
 /// Heartbeat interval of nodes, unless the cluster says otherwise (SwarmKit's default).
 pub const DEFAULT_HEARTBEAT_PERIOD: Duration = Duration::from_secs(5);
 
-/// The shortest time after which a manager counts as dead. One that restarts is back by then, and in a group with SwarmKit's
-/// timing the managers need up to 30 s to elect a leader and to notice who is silent.
+/// The shortest time after which a manager counts as dead. One that restarts is back by then, and
+/// in a group with SwarmKit's timing the managers need up to 30 s to elect a leader and to notice
+/// who is silent.
 pub const DEAD_MANAGER_AFTER_MIN: Duration = Duration::from_secs(30);
 
-/// How long a manager must have been unreachable before it is demoted: [`DEAD_AFTER_LABEL`]. `None` for never. The error says
-/// what to write instead.
+/// How long a manager must have been unreachable before it is demoted: [`DEAD_AFTER_LABEL`]. `None`
+/// for never. The error says what to write instead.
 pub fn dead_manager_after(spec: &ClusterSpec) -> Result<Option<Duration>, InvalidValue> {
     let labels = spec.annotations.as_ref().map(|annotations| &annotations.labels);
     let Some(text) = labels.and_then(|labels| labels.get(DEAD_AFTER_LABEL)) else {

@@ -11,7 +11,8 @@ use crate::{
     task::{has_ended, is_wanted, state},
 };
 
-/// Docker's short ID. A shorter prefix could be a mistyped name, and match a container anywhere in the swarm.
+/// Docker's short ID. A shorter prefix could be a mistyped name, and match a container anywhere in
+/// the swarm.
 const ID_DIGITS_MIN: usize = 12;
 
 /// The ID of the task's container, once its node has created one.
@@ -59,8 +60,9 @@ pub fn tasks_of<'t>(
         .map(|task| &**task)
 }
 
-/// The tasks that `SERVICE`, `SERVICE.SLOT` or `SERVICE.NODE` means, with that service: those that have a container and have
-/// not ended, the most useful first. Otherwise the tasks whose ID begins with `given`, or whose container it names.
+/// The tasks that `SERVICE`, `SERVICE.SLOT` or `SERVICE.NODE` means, with that service: those that
+/// have a container and have not ended, the most useful first. Otherwise the tasks whose ID begins
+/// with `given`, or whose container it names.
 pub fn by_task<'t>(tables: &'t Tables, given: &str) -> (Option<&'t Service>, Vec<&'t Task>) {
     let (name, slot) =
         given.split_once('.').map_or((given, None), |(name, slot)| (name, Some(slot)));

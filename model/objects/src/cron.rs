@@ -1,7 +1,7 @@
 //! Which services are scheduled jobs.
 //!
-//! A service of swarm-cronjob is an ordinary one that is never restarted. While the swarm obeys its labels, it has the status
-//! of a job, and managers run it as one.
+//! A service of swarm-cronjob is an ordinary one that is never restarted. While the swarm obeys its
+//! labels, it has the status of a job, and managers run it as one.
 
 use std::sync::Arc;
 
@@ -51,11 +51,13 @@ pub fn is_cronjob(spec: &ServiceSpec) -> bool {
         && restart().is_some_and(|restart| restart.condition() == RestartCondition::None)
 }
 
-/// Gives a service of swarm-cronjob the status of a job while the swarm obeys its labels, and removes that status otherwise.
+/// Gives a service of swarm-cronjob the status of a job while the swarm obeys its labels, and
+/// removes that status otherwise.
 pub fn set_cronjob_status(tables: &Tables, service: &mut Service) {
     let Some(spec) = service.spec.as_ref().filter(|spec| !is_job_spec(spec)) else { return };
     let cluster = || cluster::get(tables).map(|cluster| &**cluster);
-    // One that is turned off stays a job, which is suspended. As a service it would start its tasks.
+    // One that is turned off stays a job, which is suspended. As a service it would start its
+    // tasks.
     let is_obeyed = is_cronjob(spec)
         && (has_cronjob_labels(spec) || service.job_status.is_some())
         && cluster::is_on(cluster(), SWARM_CRONJOB_LABEL);

@@ -1,5 +1,5 @@
-//! The rules about stored objects, each in one place: what state a task is in, whether a service is a job, which network
-//! is the ingress network, where the cluster object is.
+//! The rules about stored objects, each in one place: what state a task is in, whether a service is
+//! a job, which network is the ingress network, where the cluster object is.
 //!
 //! Pure functions and constants over the generated messages. All parts of the manager use them.
 

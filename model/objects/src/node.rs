@@ -25,17 +25,20 @@ pub fn is_lost(node: &Node) -> bool {
         || node.status.as_ref().is_some_and(|status| status.state() == State::Down)
 }
 
-/// Whether this is the node of a daemon that is paired with an engine, whose node stands for the machine.
+/// Whether this is the node of a daemon that is paired with an engine, whose node stands for the
+/// machine.
 pub fn is_paired_daemon(node: &Node) -> bool {
     pairing::label(node, pairing::ENGINE_LABEL).is_some()
 }
 
-/// Whether the node, with this description, can run tasks: our own managers and paired daemons run none.
+/// Whether the node, with this description, can run tasks: our own managers and paired daemons run
+/// none.
 pub fn runs_tasks(node: &Node, description: Option<&NodeDescription>) -> bool {
     !(is_ours(description) && (node.role() == NodeRole::Manager || is_paired_daemon(node)))
 }
 
-/// Whether the node is known to run a program that does not know pairs: a Docker Engine, or Skep 0.1.0.
+/// Whether the node is known to run a program that does not know pairs: a Docker Engine, or Skep
+/// 0.1.0.
 pub fn ignores_pairs(node: &Node) -> bool {
     let engine = node.description.as_ref().and_then(|description| description.engine.as_ref());
     engine

@@ -10,8 +10,8 @@ use skep_proto::swarmkit::{
 /// The longest drain delay. It also delays the drain of a node.
 pub const DRAIN_DELAY_MAX: Duration = Duration::from_secs(60 * 60);
 
-/// The longest spec of a service. A service keeps its previous spec beside the present one and every task carries its
-/// part, and the object must fit a raft entry of 1.5 MiB.
+/// The longest spec of a service. A service keeps its previous spec beside the present one and
+/// every task carries its part, and the object must fit a raft entry of 1.5 MiB.
 pub const SPEC_BYTES_MAX: usize = 512 * 1024;
 
 fn mode(service: &Service) -> Option<&Mode> {
@@ -33,7 +33,8 @@ pub fn is_global(service: &Service) -> bool {
     matches!(mode(service), Some(Mode::Global(_) | Mode::GlobalJob(_)))
 }
 
-/// The networks that the spec names for its tasks. Old clients put them into the service's part of the spec.
+/// The networks that the spec names for its tasks. Old clients put them into the service's part of
+/// the spec.
 pub fn networks(service: &Service) -> &[NetworkAttachmentConfig] {
     let Some(spec) = &service.spec else { return &[] };
     match spec.task.as_ref().map(|task| &task.networks) {

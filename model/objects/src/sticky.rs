@@ -37,7 +37,8 @@ pub fn is_sticky_slot(tables: &Tables, source: TaskSource<'_>) -> bool {
             && source.spec().is_some_and(|spec| is_sticky_in(cluster, spec))
 }
 
-/// Whether a service with this spec is sticky in this cluster. The tasks of global services have their nodes anyway.
+/// Whether a service with this spec is sticky in this cluster. The tasks of global services have
+/// their nodes anyway.
 pub fn is_sticky_in<'c>(cluster: impl FnOnce() -> Option<&'c Cluster>, spec: &ServiceSpec) -> bool {
     match (label(spec), &spec.mode) {
         (Some(is_sticky), Some(Mode::Replicated(_) | Mode::ReplicatedJob(_))) => is_sticky,
@@ -48,7 +49,8 @@ pub fn is_sticky_in<'c>(cluster: impl FnOnce() -> Option<&'c Cluster>, spec: &Se
     }
 }
 
-/// Whether a task with this spec may start on another node than its data, and nobody has said that this is intended.
+/// Whether a task with this spec may start on another node than its data, and nobody has said that
+/// this is intended.
 pub fn may_lose_data(tables: &Tables, spec: &ServiceSpec) -> bool {
     let placement = spec.task.as_ref().and_then(|task| task.placement.as_ref());
     let mut constraints = placement.iter().flat_map(|placement| &placement.constraints);
@@ -63,7 +65,8 @@ pub fn may_lose_data(tables: &Tables, spec: &ServiceSpec) -> bool {
         && machines(tables).nth(1).is_some()
 }
 
-/// Keeps a service sticky when it returns to a spec from before it was. A rollback must not move it away from its data.
+/// Keeps a service sticky when it returns to a spec from before it was. A rollback must not move it
+/// away from its data.
 pub fn keep_label(current: &ServiceSpec, restored: &mut ServiceSpec) {
     if label(current) == Some(true) && label(restored) != Some(true) {
         let labels = &mut restored.annotations.get_or_insert_default().labels;

@@ -21,7 +21,8 @@ pub fn state(task: &Task) -> i32 {
     task.status.as_ref().map_or(TaskState::New as i32, |status| status.state)
 }
 
-/// Whether a node's report changes the task. A task's state never goes back, so late reports of earlier states do not.
+/// Whether a node's report changes the task. A task's state never goes back, so late reports of
+/// earlier states do not.
 pub fn is_new_status(task: &Task, reported: &TaskStatus) -> bool {
     fn unstamped(status: &TaskStatus) -> impl PartialEq {
         let TaskStatus {
@@ -73,13 +74,14 @@ pub fn is_of_job(task: &Task) -> bool {
     task.job_iteration.is_some()
 }
 
-/// Whether the task has ended and its service still needs it. Tasks of jobs are expected to complete.
+/// Whether the task has ended and its service still needs it. Tasks of jobs are expected to
+/// complete.
 pub fn has_failed(task: &Task) -> bool {
     has_ended(task) && !(is_of_job(task) && state(task) == TaskState::Complete as i32)
 }
 
-/// Whether the task ended by itself: it completed, failed, or its worker could not run it. False if the cluster ended it:
-/// it was shut down, orphaned with its node, or rejected by an enforcer.
+/// Whether the task ended by itself: it completed, failed, or its worker could not run it. False if
+/// the cluster ended it: it was shut down, orphaned with its node, or rejected by an enforcer.
 pub fn ended_by_itself(task: &Task) -> bool {
     let by_enforcer = || {
         let message = task.status.as_ref().map_or("", |status| status.message.as_str());

@@ -1,4 +1,5 @@
-//! What a valid spec probably does not mean. Commands, deployments, dry runs and `skep doctor` show these sentences.
+//! What a valid spec probably does not mean. Commands, deployments, dry runs and `skep doctor` show
+//! these sentences.
 
 use skep_proto::{
     local_data::{local_data, spec_needs_local_data},

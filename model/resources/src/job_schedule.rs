@@ -53,7 +53,8 @@ pub fn last_failure(record: &JobSchedule) -> Option<&JobRun> {
     record.runs.iter().rfind(|run| run.state().is_failure())
 }
 
-/// Whether the tasks of an iteration are kept: those of the newest runs, and of the last one that has failed.
+/// Whether the tasks of an iteration are kept: those of the newest runs, and of the last one that
+/// has failed.
 pub fn keeps_tasks(record: &JobSchedule, iteration: u64) -> bool {
     let newest = record.runs.iter().rev().filter(|run| run.number > 0).take(RUNS_WITH_TASKS);
     newest.chain(last_failure(record)).any(|run| run.iteration == iteration)

@@ -1,9 +1,10 @@
-//! Skep's own objects: typed, versioned `skep.v1` messages in SwarmKit's table of resources, which stock and older managers
-//! replicate without reading them.
+//! Skep's own objects: typed, versioned `skep.v1` messages in SwarmKit's table of resources, which
+//! stock and older managers replicate without reading them.
 //!
-//! A kind of object is a message that implements [`Typed`], in a file of its own. [`get`] and [`list`] read tables, [`select`]
-//! and [`changed`] serve a watch. [`put`] and [`remove`] describe a [`Write`], which the leader applies in a transaction, and a
-//! client sends through the Control service to a leader that does not know the kind.
+//! A kind of object is a message that implements [`Typed`], in a file of its own. [`get`] and
+//! [`list`] read tables, [`select`] and [`changed`] serve a watch. [`put`] and [`remove`] describe
+//! a [`Write`], which the leader applies in a transaction, and a client sends through the Control
+//! service to a leader that does not know the kind.
 //!
 //! An object that is damaged or of a newer version is not an absent one. Reads return a
 //! [`ReadError`], and the caller chooses the safe side. Writes fail, and leave the object as it is.
@@ -26,7 +27,8 @@ mod write;
 pub use read::{ReadError, changed, check_versions, decode, get, list, numbers, select, stored};
 pub use write::{RecordError, Write, delete, delete_damaged, extension, put, remove, repair, save};
 
-/// The beginning of the names of all kinds. The generic rpcs for resources and extensions cannot write them.
+/// The beginning of the names of all kinds. The generic rpcs for resources and extensions cannot
+/// write them.
 pub const KIND_PREFIX: &str = "skep.";
 
 /// A kind of object.
@@ -35,20 +37,23 @@ pub trait Typed: prost::Message + Default {
     const KIND: &'static str;
     /// The full name of the message.
     const MESSAGE: &'static str;
-    /// Increase it with each new field. Decoding drops unknown fields, so an object of a higher version is neither read nor
-    /// replaced.
+    /// Increase it with each new field. Decoding drops unknown fields, so an object of a higher
+    /// version is neither read nor replaced.
     const VERSION: u32;
 
-    /// What identifies the object among those of its kind. The first elements select groups in [`list`].
+    /// What identifies the object among those of its kind. The first elements select groups in
+    /// [`list`].
     fn key(&self) -> Vec<String>;
 }
 
-/// Whether a name of a kind, an extension or a resource belongs to Skep. Such names are compared without case.
+/// Whether a name of a kind, an extension or a resource belongs to Skep. Such names are compared
+/// without case.
 pub fn is_reserved(name: &str) -> bool {
     name.get(..KIND_PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(KIND_PREFIX))
 }
 
-/// The name of the resource with this key: `KIND/first/second/`. Names are unique without case, so capitals are escaped.
+/// The name of the resource with this key: `KIND/first/second/`. Names are unique without case, so
+/// capitals are escaped.
 pub fn name<T: Typed>(key: &[impl AsRef<str>]) -> String {
     let mut name = format!("{}/", T::KIND);
     for element in key {

@@ -73,12 +73,14 @@ fn version<T: Typed>(resource: &Resource) -> Option<u32> {
     resource.payload.as_ref()?.type_url.strip_prefix(T::MESSAGE)?.strip_prefix('/')?.parse().ok()
 }
 
-/// Selects the changes of the objects whose key begins with these elements, for a watch of the store.
+/// Selects the changes of the objects whose key begins with these elements, for a watch of the
+/// store.
 pub fn select<T: Typed>(group: &[impl AsRef<str>]) -> Select {
     Select { filters: vec![By::NamePrefix(name::<T>(group))], ..Select::kind(Kind::Resource) }
 }
 
-/// The object of an event, after the change or before its removal. `None` for other kinds and unreadable objects.
+/// The object of an event, after the change or before its removal. `None` for other kinds and
+/// unreadable objects.
 pub fn changed<T: Typed>(event: &Event) -> Option<T> {
     let Event::Resource(change) = event else { return None };
     decode(change.object().filter(|resource| resource.kind == T::KIND)?).ok()

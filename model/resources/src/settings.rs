@@ -1,8 +1,8 @@
 //! The settings of the swarm that SwarmKit has no fields for.
 //!
-//! Older managers and command lines read and write them as labels of the cluster. So the leader keeps the labels equal to the
-//! object, and takes a changed label as a changed setting. Labels that a client has dropped by replacing all of them are
-//! restored.
+//! Older managers and command lines read and write them as labels of the cluster. So the leader
+//! keeps the labels equal to the object, and takes a changed label as a changed setting. Labels
+//! that a client has dropped by replacing all of them are restored.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -38,8 +38,8 @@ impl Typed for ClusterSettings {
     }
 }
 
-/// The settings that apply: the stored ones, with what an older leader has changed in the labels since.
-/// If the object cannot be read, the labels apply, which are a copy of it.
+/// The settings that apply: the stored ones, with what an older leader has changed in the labels
+/// since. If the object cannot be read, the labels apply, which are a copy of it.
 pub fn current(tables: &Tables) -> ClusterSettings {
     let spec = cluster::get(tables).and_then(|cluster| cluster.spec.as_ref());
     let labelled = spec.map(from_labels).unwrap_or_default();
@@ -74,8 +74,9 @@ pub fn demote_after(settings: &ClusterSettings) -> Option<Duration> {
     settings.dead_manager_after?.try_into().ok()
 }
 
-/// Adds Skep's labels of `old` to `new`, if the client has replaced all labels. `skep swarm update` removes some of Skep's labels,
-/// but never a limit, a switch or the URL, and changes no other label.
+/// Adds Skep's labels of `old` to `new`, if the client has replaced all labels. `skep swarm update`
+/// removes some of Skep's labels, but never a limit, a switch or the URL, and changes no other
+/// label.
 pub fn keep_replaced_labels(old: &ClusterSpec, new: &mut ClusterSpec) {
     let others = |spec| labels(spec).filter(|(key, _)| !is_reserved(key));
     if others(old).ne(others(new)) || lacks_a_setting(&from_labels(old), &from_labels(new)) {

@@ -1,5 +1,5 @@
-//! The defaults of a service's spec. `docker service inspect` fills them in, so that operators see what their
-//! service does. The stored spec does not change.
+//! The defaults of a service's spec. `docker service inspect` fills them in, so that operators see
+//! what their service does. The stored spec does not change.
 
 use skep_proto::{
     interned::Interned,

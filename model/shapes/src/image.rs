@@ -68,7 +68,8 @@ impl<'a> ImageReference<'a> {
         }
     }
 
-    /// Returns the reference with this digest as Docker writes it: with a tag, and without Docker Hub's default prefixes.
+    /// Returns the reference with this digest as Docker writes it: with a tag, and without Docker
+    /// Hub's default prefixes.
     pub fn with_digest(&self, digest: &str) -> String {
         let tag = self.tag.unwrap_or("latest");
         match self.registry() {

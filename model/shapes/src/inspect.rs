@@ -1,5 +1,5 @@
-//! What `skep … inspect` prints: the objects as Docker's API has them, with what operators want to know beyond it, and with
-//! zeroes and empty lists where scripts count on them.
+//! What `skep … inspect` prints: the objects as Docker's API has them, with what operators want to
+//! know beyond it, and with zeroes and empty lists where scripts count on them.
 
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -18,7 +18,8 @@ fn value(shape: impl Serialize) -> Value {
     value
 }
 
-/// Fills in the omitted fields of ports, drivers and resources at any depth. Labels never match, because their values are strings.
+/// Fills in the omitted fields of ports, drivers and resources at any depth. Labels never match,
+/// because their values are strings.
 fn fill_inside(value: &mut Value) {
     match value {
         Value::Object(fields) => {

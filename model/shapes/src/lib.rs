@@ -1,12 +1,14 @@
 //! The objects of a swarm as Docker's API has them in JSON.
 //!
-//! Each type has the name and the fields of Docker's own, in its order, and leaves out what Docker leaves out. Those that clients
-//! send serve both directions: `From<&message>` makes what is answered, and `TryFrom` makes the message of what was sent. Shapes
-//! borrow from the messages that they are made of. Fields that are newer than version 1.41 of the API say so;
+//! Each type has the name and the fields of Docker's own, in its order, and leaves out what Docker
+//! leaves out. Those that clients send serve both directions: `From<&message>` makes what is
+//! answered, and `TryFrom` makes the message of what was sent. Shapes borrow from the messages that
+//! they are made of. Fields that are newer than version 1.41 of the API say so;
 //! [`ServiceSpec::for_version`] drops them.
 //!
-//! `inspect` has what `skep … inspect` prints: these shapes, with more in them. `json` reads JSON as Go does, which
-//! clients rely on. `image` parses image references, and `time_arg` the values of `--since` and `--until`.
+//! `inspect` has what `skep … inspect` prints: these shapes, with more in them. `json` reads JSON
+//! as Go does, which clients rely on. `image` parses image references, and `time_arg` the values of
+//! `--since` and `--until`.
 
 #![forbid(unsafe_code)]
 
@@ -72,7 +74,8 @@ fn is_empty<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// An object without fields, such as Docker's GlobalService and GlobalJob. Only its presence matters.
+/// An object without fields, such as Docker's GlobalService and GlobalJob. Only its presence
+/// matters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Empty {}
 

@@ -12,7 +12,8 @@ use super::{
     Driver, Empty, Meta, Pairs, Text, annotated, annotations, is_empty, pairs, time::Time,
 };
 
-/// Marks a new network whose driver is a plugin with local scope. Managers have no plugins to ask. The label is not stored.
+/// Marks a new network whose driver is a plugin with local scope. Managers have no plugins to ask.
+/// The label is not stored.
 pub const LOCAL_PLUGIN_LABEL: &str = "skep.network.local-plugin";
 
 const SCOPE: &str = "swarm";
@@ -49,7 +50,8 @@ pub struct Network<'a> {
     pub labels: Pairs<'a>,
 }
 
-/// Docker's ConfigReference of networks: the name of the network that another takes its configuration from.
+/// Docker's ConfigReference of networks: the name of the network that another takes its
+/// configuration from.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename = "network.ConfigReference", rename_all = "PascalCase")]
 pub struct ConfigReferenceOfNetwork<'a> {
@@ -232,7 +234,8 @@ fn config_from(spec: &swarmkit::NetworkSpec) -> Option<ConfigReferenceOfNetwork<
     }
 }
 
-/// Whether the network has IPv4 subnets. Without a subnet it uses the default pools, which are assumed to be IPv4.
+/// Whether the network has IPv4 subnets. Without a subnet it uses the default pools, which are
+/// assumed to be IPv4.
 pub fn has_ipv4(ipam: &swarmkit::IpamOptions) -> bool {
     let is_ipv4 = |config: &swarmkit::IpamConfig| !config.subnet.contains(':');
     ipam.configs.is_empty() || ipam.configs.iter().any(is_ipv4)

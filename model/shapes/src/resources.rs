@@ -1,4 +1,5 @@
-//! CPU, memory and generic resources: the capacity of nodes, and the reservations and limits of tasks.
+//! CPU, memory and generic resources: the capacity of nodes, and the reservations and limits of
+//! tasks.
 
 use serde::{Deserialize, Serialize};
 use skep_proto::swarmkit::{self, generic_resource::Resource};

@@ -50,7 +50,8 @@ pub struct ServiceSpec<'a> {
     pub rollback_config: Option<UpdateConfig<'a>>,
     #[serde(skip_serializing_if = "is_empty")]
     pub endpoint_spec: Option<EndpointSpec<'a>>,
-    /// Networks of the tasks, from clients that do not put them into the template. They count if the template has none.
+    /// Networks of the tasks, from clients that do not put them into the template. They count if
+    /// the template has none.
     #[serde(skip_serializing_if = "is_empty")]
     pub networks: Vec<NetworkAttachmentConfig<'a>>,
 }
@@ -304,8 +305,9 @@ impl TryFrom<UpdateConfig<'_>> for swarmkit::UpdateConfig {
 }
 
 impl ServiceSpec<'_> {
-    /// The message that takes the place of `stored`. A task template that the client sends back as it was shown stays as it is
-    /// stored, with what this API does not show of it: any difference would replace the tasks of the service.
+    /// The message that takes the place of `stored`. A task template that the client sends back as
+    /// it was shown stays as it is stored, with what this API does not show of it: any difference
+    /// would replace the tasks of the service.
     pub fn replacing(
         mut self,
         stored: &swarmkit::ServiceSpec,

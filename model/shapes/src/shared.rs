@@ -1,4 +1,5 @@
-//! Parts that many tasks have in common, written once: all tasks of a service have its spec, and all tasks on a network carry it.
+//! Parts that many tasks have in common, written once: all tasks of a service have its spec, and
+//! all tasks on a network carry it.
 
 use std::{collections::HashMap, ops::Deref, sync::Arc};
 

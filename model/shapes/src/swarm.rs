@@ -1,4 +1,5 @@
-//! The swarm, and the requests that initialize and join one. Types with tokens or keys do not implement `Debug`.
+//! The swarm, and the requests that initialize and join one. Types with tokens or keys do not
+//! implement `Debug`.
 
 use prost::bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -262,7 +263,8 @@ impl TryFrom<SwarmSpec<'_>> for swarmkit::ClusterSpec {
 }
 
 impl SwarmSpec<'_> {
-    /// The spec that takes the place of `stored`. Labels stay where a client gives none, not even an empty object.
+    /// The spec that takes the place of `stored`. Labels stay where a client gives none, not even
+    /// an empty object.
     pub fn replacing(
         self,
         stored: swarmkit::ClusterSpec,
@@ -275,7 +277,8 @@ impl SwarmSpec<'_> {
         Ok(spec)
     }
 
-    /// `spec` with what this one says. Zeroes and empty fields say nothing, except for the two that have no such value.
+    /// `spec` with what this one says. Zeroes and empty fields say nothing, except for the two that
+    /// have no such value.
     pub fn merged_into(
         self,
         mut spec: swarmkit::ClusterSpec,

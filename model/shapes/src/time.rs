@@ -18,7 +18,8 @@ pub fn ago_or_nothing(then: Option<&Timestamp>) -> String {
     then.map(ago).unwrap_or_default()
 }
 
-/// A time as Docker writes it: RFC 3339 with no more digits than it needs. One that is not known is the beginning of Unix time.
+/// A time as Docker writes it: RFC 3339 with no more digits than it needs. One that is not known is
+/// the beginning of Unix time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Time(Timestamp);
 

@@ -1,4 +1,5 @@
-//! Points in time as users write them, for `--since`, `--until` and filters: a date, Unix seconds, or a distance from now.
+//! Points in time as users write them, for `--since`, `--until` and filters: a date, Unix seconds,
+//! or a distance from now.
 
 use std::time::{Duration, SystemTime};
 
@@ -19,8 +20,8 @@ pub enum TimeArg {
 /// Length of a date such as `2026-01-02`.
 const DATE_LEN: usize = 10;
 
-/// Parses what Docker takes: RFC 3339, also without seconds, minutes or time of day; Unix seconds; or a duration before now. A
-/// time without a zone is local.
+/// Parses what Docker takes: RFC 3339, also without seconds, minutes or time of day; Unix seconds;
+/// or a duration before now. A time without a zone is local.
 pub fn parse(text: &str) -> Result<TimeArg, InvalidValue> {
     parse_in(text, &TimeZone::system())
 }

@@ -22,7 +22,8 @@ impl Service<'_> {
 }
 
 impl Task<'_> {
-    /// Drops what version `1.minor` of the API does not have, except from the spec, which other tasks share.
+    /// Drops what version `1.minor` of the API does not have, except from the spec, which other
+    /// tasks share.
     pub(super) fn for_version(&mut self, minor: u32) {
         if minor < 42 {
             self.volumes.clear();
@@ -43,7 +44,8 @@ impl Node<'_> {
 }
 
 impl ServiceSpec<'_> {
-    /// Drops what version `1.minor` of the API does not have, from what its clients send as from what they are shown.
+    /// Drops what version `1.minor` of the API does not have, from what its clients send as from
+    /// what they are shown.
     pub fn for_version(&mut self, minor: u32) {
         if minor < 41 {
             self.mode.replicated_job = None;
@@ -52,8 +54,9 @@ impl ServiceSpec<'_> {
         self.task_template.for_version(minor);
     }
 
-    /// Like [`replacing`](Self::replacing), for a client that was shown `stored` in version `1.minor`. A task template that it
-    /// left unchanged keeps all newer settings. A changed one keeps the swap settings, as with a stock engine.
+    /// Like [`replacing`](Self::replacing), for a client that was shown `stored` in version
+    /// `1.minor`. A task template that it left unchanged keeps all newer settings. A changed one
+    /// keeps the swap settings, as with a stock engine.
     pub fn replacing_for_version(
         self,
         stored: &swarmkit::ServiceSpec,

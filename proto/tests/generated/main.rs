@@ -4,8 +4,9 @@
 //! SKEP_WRITE_GENERATED=1 cargo test -p skep-proto --test generated
 //! ```
 //!
-//! The generated code is committed, because the tools that make it take longer to build than the rest of the crate.
-//! The roles that stand on each method become a table. A method without roles is an error: nothing is open by omission.
+//! The generated code is committed, because the tools that make it take longer to build than the
+//! rest of the crate. The roles that stand on each method become a table. A method without roles is
+//! an error: nothing is open by omission.
 
 mod services;
 
@@ -154,8 +155,8 @@ fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Gives the shared fields a type of their own, which is mapped to the one that shares. The generator wants to know what is in
-/// it, which is what is in the original.
+/// Gives the shared fields a type of their own, which is mapped to the one that shares. The
+/// generator wants to know what is in it, which is what is in the original.
 fn with_shared_fields(mut set: FileDescriptorSet) -> Result<FileDescriptorSet, Box<dyn Error>> {
     let package = "docker.swarmkit.v1";
     let mut file = FileDescriptorProto {

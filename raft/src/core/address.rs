@@ -1,13 +1,15 @@
 //! Addresses of members that have moved.
 //!
-//! The membership learns a new address through the log, which needs a leader. A group that needs the vote of a moved
-//! member could never elect one, because vote requests would go to the old address. So each vote request carries its
-//! sender's address. Addresses in uncommitted log entries count as well, because after a restart a member may not know
-//! yet that they are committed. Both are used until the member announces another address, or the membership names a
-//! different one than at that time.
+//! The membership learns a new address through the log, which needs a leader. A group that needs
+//! the vote of a moved member could never elect one, because vote requests would go to the old
+//! address. So each vote request carries its sender's address. Addresses in uncommitted log entries
+//! count as well, because after a restart a member may not know yet that they are committed. Both
+//! are used until the member announces another address, or the membership names a different one
+//! than at that time.
 //!
-//! A member that was down while all the others were replaced knows nobody who could name the leader's address. So a
-//! leader's heartbeats to a member that does not respond carry the address too.
+//! A member that was down while all the others were replaced knows nobody who could name the
+//! leader's address. So a leader's heartbeats to a member that does not respond carry the address
+//! too.
 
 use std::collections::BTreeMap;
 
@@ -91,9 +93,10 @@ impl Core {
         }
     }
 
-    /// Adds this member's address to a vote request. Raft uses the same field for a campaign that the leader asked for;
-    /// in that case the others know the address from the leader's membership. Also adds it to a heartbeat for a member
-    /// that does not respond; raft ignores the echo of a context that is not one of its reads.
+    /// Adds this member's address to a vote request. Raft uses the same field for a campaign that
+    /// the leader asked for; in that case the others know the address from the leader's membership.
+    /// Also adds it to a heartbeat for a member that does not respond; raft ignores the echo of a
+    /// context that is not one of its reads.
     pub(super) fn attach_own_address(&self, message: &mut eraftpb::Message) {
         let is_unanswered_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat
             && self.peers.reachable_ticks(RaftId(message.to)).is_none();
@@ -121,8 +124,8 @@ fn decode(from: RaftId, context: &[u8]) -> Option<String> {
     (!member.addr.is_empty()).then_some(member.addr)
 }
 
-/// The address in a vote request, if any. `None` for other messages, and for senders that do not include it, such as
-/// SwarmKit's managers.
+/// The address in a vote request, if any. `None` for other messages, and for senders that do not
+/// include it, such as SwarmKit's managers.
 pub fn candidate_addr(message: &raftpb::Message) -> Option<String> {
     use raftpb::MessageType::{MsgPreVote, MsgVote};
     let asks = matches!(message.r#type(), MsgVote | MsgPreVote);

@@ -85,8 +85,9 @@ impl Core {
         }
     }
 
-    /// Installs a leader's snapshot, which replaces the log and the state machine. The state machine restores it before
-    /// it becomes durable: a snapshot that cannot be restored must not reach the disk.
+    /// Installs a leader's snapshot, which replaces the log and the state machine. The state
+    /// machine restores it before it becomes durable: a snapshot that cannot be restored must not
+    /// reach the disk.
     pub(super) fn install(&mut self, snapshot: &Snapshot) {
         let (index, data) = (snapshot.meta.index, snapshot.data.clone());
         let conf_state = self.raw.raft.prs().conf().to_conf_state();

@@ -1,10 +1,10 @@
 //! Commit notifications: when followers learn that entries have committed.
 //!
-//! Raft would notify them at once with an empty append: two extra messages per follower and write, although the next
-//! append or heartbeat carries the commit index anyway. So the core omits that message. Its driver calls
-//! [`Core::notify_commits`] a moment after [`Core::commits_unsent`] has become true. Under load the next append comes
-//! first, and no extra message is sent. After the last write of a burst, followers learn of the commit after that
-//! moment. No client waits for it.
+//! Raft would notify them at once with an empty append: two extra messages per follower and write,
+//! although the next append or heartbeat carries the commit index anyway. So the core omits that
+//! message. Its driver calls [`Core::notify_commits`] a moment after [`Core::commits_unsent`] has
+//! become true. Under load the next append comes first, and no extra message is sent. After the
+//! last write of a burst, followers learn of the commit after that moment. No client waits for it.
 
 use std::collections::BTreeMap;
 
@@ -37,13 +37,14 @@ impl CommitNotifier {
 }
 
 impl Core {
-    /// Whether this member leads, and some follower could apply a committed entry but has not been notified of the
-    /// commit.
+    /// Whether this member leads, and some follower could apply a committed entry but has not been
+    /// notified of the commit.
     pub fn commits_unsent(&self) -> bool {
         self.unsent_peers().next().is_some()
     }
 
-    /// Sends the commit index to the followers that [`commits_unsent`](Self::commits_unsent) refers to.
+    /// Sends the commit index to the followers that [`commits_unsent`](Self::commits_unsent) refers
+    /// to.
     pub fn notify_commits(&mut self) {
         let unsent: Vec<u64> = self.unsent_peers().collect();
         for peer in unsent {
@@ -53,8 +54,8 @@ impl Core {
         }
     }
 
-    /// Followers that are up to date but not notified. The others learn of commits with the entries that they still
-    /// need.
+    /// Followers that are up to date but not notified. The others learn of commits with the entries
+    /// that they still need.
     fn unsent_peers(&self) -> impl Iterator<Item = u64> {
         let raft = &self.raw.raft;
         let leads = raft.state == StateRole::Leader && !self.ended;

@@ -1,5 +1,6 @@
-//! Checks of a peer's message that depend on this member's log and role; [`message_check`](crate::message_check) has
-//! the others. Each rule prevents a panic in the raft library.
+//! Checks of a peer's message that depend on this member's log and role;
+//! [`message_check`](crate::message_check) has the others. Each rule prevents a panic in the raft
+//! library.
 
 use raft::{
     StateRole,
@@ -12,18 +13,19 @@ use crate::StopReason;
 /// Maximum reads of other members that wait for confirmation.
 const REMOTE_READS_MAX: usize = 1024;
 
-/// Maximum number of elections that a member may have missed. No group has that many, and a term, once accepted, cannot
-/// be taken back.
+/// Maximum number of elections that a member may have missed. No group has that many, and a term,
+/// once accepted, cannot be taken back.
 const TERM_JUMP_MAX: u64 = 1 << 32;
 
-/// Consecutive heartbeats with a commit index beyond the log that prove lost entries. More than one, since a single
-/// message proves little, and few enough to stop well before this member would campaign: as a leader it would not know
-/// what it had acknowledged.
+/// Consecutive heartbeats with a commit index beyond the log that prove lost entries. More than
+/// one, since a single message proves little, and few enough to stop well before this member would
+/// campaign: as a leader it would not know what it had acknowledged.
 const LOST_ENTRIES_HEARTBEATS: u32 = 3;
 
 impl Core {
-    /// Stops the member if its log has lost entries. A leader's heartbeat never names a commit index beyond what this
-    /// member has acknowledged. If the log ends before it, it is not the log that the member had.
+    /// Stops the member if its log has lost entries. A leader's heartbeat never names a commit
+    /// index beyond what this member has acknowledged. If the log ends before it, it is not the log
+    /// that the member had.
     pub(super) fn check_for_lost_entries(&mut self, message: &Message) {
         let raft = &self.raw.raft;
         if message.get_msg_type() != MessageType::MsgHeartbeat || message.term < raft.term {
@@ -62,8 +64,8 @@ impl Core {
             MessageType::MsgAppendResponse if !message.reject && message.index > last => {
                 Err("it says that the peer has entries that this member never sent")
             }
-            // Raft would resend what the peer lacks, and neither side would notice that the peer has lost part of its
-            // log: see `check_for_lost_entries`.
+            // Raft would resend what the peer lacks, and neither side would notice that the peer
+            // has lost part of its log: see `check_for_lost_entries`.
             MessageType::MsgAppendResponse if message.reject && self.has_acknowledged(message) => {
                 Err("it says that the peer lacks what it has acknowledged")
             }
@@ -79,7 +81,8 @@ impl Core {
             MessageType::MsgRequestVoteResponse | MessageType::MsgRequestPreVoteResponse
                 if raft.state != StateRole::Leader && !self.all_persisted() =>
             {
-                // This member requests votes only when its log is durable, so no response can be valid yet.
+                // This member requests votes only when its log is durable, so no response can be
+                // valid yet.
                 Err("nobody was asked for a vote yet")
             }
             MessageType::MsgReadIndex if raft.pending_read_count() >= REMOTE_READS_MAX => {

@@ -1,12 +1,15 @@
-//! Notices early that the leader is gone, so that its followers need not wait for an election timeout.
+//! Notices early that the leader is gone, so that its followers need not wait for an election
+//! timeout.
 //!
-//! Two signs make a follower suspicious: its connection to the leader has closed, or several heartbeats are missing. A
-//! leader that is busy, frozen or behind a bad link shows them too. So the driver checks the leader's address
-//! ([`Output::check_leader`](super::Output::check_leader)): the system there answers however busy the process is. Only
-//! if the process is gone, or nothing answers, this member gives up the leader and campaigns.
+//! Two signs make a follower suspicious: its connection to the leader has closed, or several
+//! heartbeats are missing. A leader that is busy, frozen or behind a bad link shows them too. So
+//! the driver checks the leader's address ([`Output::check_leader`](super::Output::check_leader)):
+//! the system there answers however busy the process is. Only if the process is gone, or nothing
+//! answers, this member gives up the leader and campaigns.
 //!
-//! That needs pre-votes: members that still follow the leader do not answer a candidate, and the leader's next
-//! heartbeat ends its campaign. Without pre-votes, as beside stock managers, there are no checks.
+//! That needs pre-votes: members that still follow the leader do not answer a candidate, and the
+//! leader's next heartbeat ends its campaign. Without pre-votes, as beside stock managers, there
+//! are no checks.
 
 use raft::{
     INVALID_ID, StateRole,
@@ -16,11 +19,12 @@ use raft::{
 use super::{Campaign, Core};
 use crate::RaftId;
 
-/// Missing heartbeats before the leader's address is checked. A lost packet may cost as many; then the leader answers.
+/// Missing heartbeats before the leader's address is checked. A lost packet may cost as many; then
+/// the leader answers.
 const MISSING_HEARTBEATS: u32 = 3;
 
-/// The largest group in which a member campaigns as soon as another one asks for a vote with a shorter log. In a larger
-/// group, several would do so at once, and split the votes.
+/// The largest group in which a member campaigns as soon as another one asks for a vote with a
+/// shorter log. In a larger group, several would do so at once, and split the votes.
 const SMALL_GROUP: usize = 3;
 
 /// See the module.
@@ -32,8 +36,8 @@ pub struct LeaderCheck {
     punctual_ticks: u32,
     /// The tick of this member's own campaign, if nobody else wins before.
     campaign_at: Option<u64>,
-    /// The last pre-vote request that this member did not answer because it had a leader. The candidate may have
-    /// noticed first that the leader is gone.
+    /// The last pre-vote request that this member did not answer because it had a leader. The
+    /// candidate may have noticed first that the leader is gone.
     unanswered: Option<(u64, Message)>,
 }
 
@@ -67,8 +71,8 @@ impl Core {
         }
     }
 
-    /// Reports that the next tick comes late: this process, or its machine, was too busy. What the leader sent
-    /// meanwhile may not have been read yet.
+    /// Reports that the next tick comes late: this process, or its machine, was too busy. What the
+    /// leader sent meanwhile may not have been read yet.
     pub fn tick_is_late(&mut self) {
         self.leader_check.punctual_ticks = 0;
     }
@@ -105,8 +109,8 @@ impl Core {
         }
     }
 
-    /// Elects another leader without waiting for an election timeout, because this one is gone. The members campaign one
-    /// after the other, so that they do not split the votes.
+    /// Elects another leader without waiting for an election timeout, because this one is gone. The
+    /// members campaign one after the other, so that they do not split the votes.
     pub(super) fn replace_leader(&mut self, leader: RaftId) {
         self.forget_leader();
         let voters = self.raw.raft.prs().conf().voters().ids();

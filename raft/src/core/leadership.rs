@@ -1,4 +1,5 @@
-//! Leadership as the state machine sees it: epochs, catching up after an election, proposals and their tickets.
+//! Leadership as the state machine sees it: epochs, catching up after an election, proposals and
+//! their tickets.
 
 use std::collections::VecDeque;
 
@@ -11,7 +12,8 @@ use raft::{
 use super::{Core, Event, view};
 use crate::{Epoch, PROPOSAL_BYTES_MAX, Refusal, Ticket, wire};
 
-/// Maximum append messages per follower in one round of proposals. The rest is sent as the follower responds.
+/// Maximum append messages per follower in one round of proposals. The rest is sent as the follower
+/// responds.
 const APPENDS_PER_ROUND_MAX: usize = 64;
 
 /// See the module.
@@ -19,7 +21,8 @@ const APPENDS_PER_ROUND_MAX: usize = 64;
 pub struct Leadership {
     role: StateRole,
     term: u64,
-    /// The last log index at the time of the election. This member acts as the leader once that is applied.
+    /// The last log index at the time of the election. This member acts as the leader once that is
+    /// applied.
     election_index: u64,
     /// Whether the last call to the state machine was `leading`, not `following`.
     announced: bool,
@@ -40,7 +43,8 @@ impl Leadership {
         self.tickets.len()
     }
 
-    /// The ticket of an entry that has just committed, if it was proposed here and leadership was not lost since.
+    /// The ticket of an entry that has just committed, if it was proposed here and leadership was
+    /// not lost since.
     pub fn take_ticket(&mut self, index: u64) -> Option<Ticket> {
         while let Some((at, ticket)) = self.tickets.front().copied() {
             if at > index {
@@ -124,7 +128,8 @@ impl Core {
         self.fill_appends();
     }
 
-    /// Raft sends one append per follower and round, but a round can hold more than one message's worth of entries.
+    /// Raft sends one append per follower and round, but a round can hold more than one message's
+    /// worth of entries.
     fn fill_appends(&mut self) {
         let raft = &mut self.raw.raft;
         let own = raft.id;
@@ -143,8 +148,8 @@ impl Core {
         }
     }
 
-    /// Ends the open epoch, because a proposal after those passed to [`propose`](Self::propose) was refused by the
-    /// queue.
+    /// Ends the open epoch, because a proposal after those passed to [`propose`](Self::propose) was
+    /// refused by the queue.
     pub fn break_epoch(&mut self) {
         self.end_epoch(Refusal::StaleEpoch);
     }
@@ -166,8 +171,8 @@ impl Core {
         }
     }
 
-    /// Opens a new epoch when this member leads, has applied everything up to its election, and no proposal of the
-    /// previous epoch is in flight.
+    /// Opens a new epoch when this member leads, has applied everything up to its election, and no
+    /// proposal of the previous epoch is in flight.
     pub(super) fn open_epoch_if_possible(&mut self) {
         let applied = self.raw.raft.raft_log.applied;
         let possible = self.leadership.role == StateRole::Leader
@@ -219,8 +224,8 @@ impl Core {
         self.learners_lost_leadership();
     }
 
-    /// Appends a conf change and returns its index. Not as a proposal, since the library would read it, and it refuses the
-    /// wire's type for learners.
+    /// Appends a conf change and returns its index. Not as a proposal, since the library would read
+    /// it, and it refuses the wire's type for learners.
     pub(super) fn append_conf_change(&mut self, data: Bytes) -> Option<u64> {
         let raft = &mut self.raw.raft;
         if raft.state != StateRole::Leader || raft.has_pending_conf() {

@@ -1,22 +1,23 @@
-//! Learners: new members that receive the log but do not vote yet, so that a slow or dead joiner cannot cost the group its
-//! quorum.
+//! Learners: new members that receive the log but do not vote yet, so that a slow or dead joiner
+//! cannot cost the group its quorum.
 //!
-//! The leader gives a learner its vote once it keeps up (Ongaro's thesis, section 4.2.1). It is brought up to date in
-//! rounds: a round ends when the learner has everything that was in the log at the beginning of the round. If that took
-//! less than an election timeout, the learner lacks no more than what came in meanwhile. A learner that never gets there is
-//! removed, and can join again.
+//! The leader gives a learner its vote once it keeps up (Ongaro's thesis, section 4.2.1). It is
+//! brought up to date in rounds: a round ends when the learner has everything that was in the log
+//! at the beginning of the round. If that took less than an election timeout, the learner lacks no
+//! more than what came in meanwhile. A learner that never gets there is removed, and can join
+//! again.
 
 use std::collections::BTreeMap;
 
 use super::{Core, view};
 use crate::{Member, RaftId, membership::check_join};
 
-/// Election timeouts without a sign of life after which a learner is removed: five minutes, or fifty with SwarmKit's ticks.
-/// A machine that restarts is back by then.
+/// Election timeouts without a sign of life after which a learner is removed: five minutes, or
+/// fifty with SwarmKit's ticks. A machine that restarts is back by then.
 const SILENCE_ELECTIONS_MAX: u64 = 300;
 
-/// Election timeouts that a learner may take to catch up: ten minutes, or a hundred with SwarmKit's ticks. Enough for the
-/// largest snapshot on a slow line.
+/// Election timeouts that a learner may take to catch up: ten minutes, or a hundred with SwarmKit's
+/// ticks. Enough for the largest snapshot on a slow line.
 const CATCH_UP_ELECTIONS_MAX: u64 = 600;
 
 /// A learner as its leader sees it.
@@ -36,7 +37,8 @@ pub struct Learners {
 }
 
 impl Core {
-    /// A learner that keeps up, if the group has a quorum with its vote. Called when no other change is in progress.
+    /// A learner that keeps up, if the group has a quorum with its vote. Called when no other
+    /// change is in progress.
     pub(super) fn caught_up_learner(&mut self) -> Option<Member> {
         if self.leadership.epoch().is_none() || self.membership.learners().len() == 0 {
             return None;
@@ -49,7 +51,8 @@ impl Core {
         membership.get(ready).cloned()
     }
 
-    /// Ends the learner's round if it has everything that the round is about, and says whether that was quick.
+    /// Ends the learner's round if it has everything that the round is about, and says whether that
+    /// was quick.
     fn keeps_up(&mut self, learner: RaftId) -> bool {
         let now = self.ticks;
         let target = self.raw.raft.raft_log.last_index();

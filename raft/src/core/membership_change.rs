@@ -1,7 +1,8 @@
 //! Membership changes, one at a time: add, re-add, remove, and give a learner its vote.
 //!
-//! The steps of a change: wait in the queue; for a joiner, a health check; the membership rules, checked against the
-//! current membership; the log; apply. Only a leader that has caught up makes changes.
+//! The steps of a change: wait in the queue; for a joiner, a health check; the membership rules,
+//! checked against the current membership; the log; apply. Only a leader that has caught up makes
+//! changes.
 
 use std::collections::VecDeque;
 
@@ -18,12 +19,12 @@ use crate::{
 /// Maximum queued changes; more than a group has members.
 const WAITING_MAX: usize = 16;
 
-/// Maximum members of a group. Every write waits for a majority, so sensible groups have three, five or seven members.
-/// The limit only protects against a runaway script.
+/// Maximum members of a group. Every write waits for a majority, so sensible groups have three,
+/// five or seven members. The limit only protects against a runaway script.
 const MEMBERS_MAX: usize = 64;
 
-/// Timeout of a change, in election timeouts. The change may still take effect afterwards. SwarmKit allows 5 s and two
-/// election timeouts of 10 s; the health check alone may take 5 s.
+/// Timeout of a change, in election timeouts. The change may still take effect afterwards. SwarmKit
+/// allows 5 s and two election timeouts of 10 s; the health check alone may take 5 s.
 const TIMEOUT_ELECTIONS: u64 = 10;
 
 /// Maximum length of a node id or address. Node ids have 25 characters, host names up to 253.
@@ -48,8 +49,8 @@ enum ChangeKind {
 
 #[derive(Debug)]
 struct Change {
-    /// Who waits for the result. Nobody does if the leader makes the change by itself, or once a requester was told that
-    /// it timed out.
+    /// Who waits for the result. Nobody does if the leader makes the change by itself, or once a
+    /// requester was told that it timed out.
     request: Option<RequestId>,
     kind: ChangeKind,
     since_tick: u64,
@@ -275,8 +276,8 @@ impl Core {
         }
     }
 
-    /// Times out changes. Queued changes and health checks end. A change in the log stays, because the next one must
-    /// wait for it, but its requester is told.
+    /// Times out changes. Queued changes and health checks end. A change in the log stays, because
+    /// the next one must wait for it, but its requester is told.
     pub(super) fn tick_changes(&mut self) {
         let limit = TIMEOUT_ELECTIONS * u64::from(self.config.timing.election_ticks);
         let now = self.ticks;

@@ -1,11 +1,13 @@
 //! Lets a joiner that hears from no leader find out whether it is still a member.
 //!
-//! Only voters campaign, and a joiner becomes one with the log entry that added it. If it was removed before that, or
-//! has moved, nobody sends it anything, and it would wait for ever. So it sends vote requests to the members it knows,
-//! and ignores the votes. A member that knows of the removal says so, and the others learn the joiner's address.
+//! Only voters campaign, and a joiner becomes one with the log entry that added it. If it was
+//! removed before that, or has moved, nobody sends it anything, and it would wait for ever. So it
+//! sends vote requests to the members it knows, and ignores the votes. A member that knows of the
+//! removal says so, and the others learn the joiner's address.
 //!
-//! A member that does not know its leader, which has joined while it was away, sends the same requests. It can answer only
-//! when the transport has asked another member for the address, and these requests show the transport whom it can ask.
+//! A member that does not know its leader, which has joined while it was away, sends the same
+//! requests. It can answer only when the transport has asked another member for the address, and
+//! these requests show the transport whom it can ask.
 
 use raft::{
     StateRole,
@@ -15,7 +17,8 @@ use raft::{
 use super::Core;
 use crate::RaftId;
 
-/// Election timeouts without a message from a leader before the members are asked, and between further requests.
+/// Election timeouts without a message from a leader before the members are asked, and between
+/// further requests.
 const PROBE_ELECTIONS: usize = 2;
 
 impl Core {

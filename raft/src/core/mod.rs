@@ -1,18 +1,21 @@
 //! The core: a group member as a state machine without I/O, clock or random source.
 //!
-//! Its inputs are ticks, messages from peers, proposals, requests, and reports of completed work: writes persisted,
-//! health checks done, snapshots saved. Its [`Output`] says what to send, what to persist, and what has happened. The
-//! driver (the node's task, or a simulation) executes each output *before it calls the core again*, in this order:
+//! Its inputs are ticks, messages from peers, proposals, requests, and reports of completed work:
+//! writes persisted, health checks done, snapshots saved. Its [`Output`] says what to send, what to
+//! persist, and what has happened. The driver (the node's task, or a simulation) executes each
+//! output *before it calls the core again*, in this order:
 //!
-//! 1. [`Output::send`]: messages that may be sent at once. A message that must wait for a write is in the output after
-//!    [`Core::persisted`] instead.
-//! 2. [`Output::persist`]: write to disk in order. Any number of writes may be in flight; report each with
-//!    [`Core::persisted`] when it is durable. A leader's appends are in `send` of the same output, so its own fsync and
-//!    those of its followers run in parallel.
-//! 3. [`Output::events`]: handle in order. [`Event::Apply`] counts as applied at the next call to the core.
+//! 1. [`Output::send`]: messages that may be sent at once. A message that must wait for a write is
+//!    in the output after [`Core::persisted`] instead.
+//! 2. [`Output::persist`]: write to disk in order. Any number of writes may be in flight; report
+//!    each with [`Core::persisted`] when it is durable. A leader's appends are in `send` of the
+//!    same output, so its own fsync and those of its followers run in parallel.
+//! 3. [`Output::events`]: handle in order. [`Event::Apply`] counts as applied at the next call to
+//!    the core.
 //! 4. [`Output::check_leader`]: begin the check, and report its result whenever it is there.
 //!
-//! If [`Core::commits_unsent`] is true afterwards, the driver calls [`Core::notify_commits`] a moment later.
+//! If [`Core::commits_unsent`] is true afterwards, the driver calls [`Core::notify_commits`] a
+//! moment later.
 //!
 //! The same calls with the same values and seed produce the same outputs.
 
@@ -57,7 +60,8 @@ const APPEND_BYTES_MAX: u64 = 65_535;
 /// Maximum unanswered append messages per follower; SwarmKit's setting.
 const APPENDS_IN_FLIGHT_MAX: usize = 256;
 
-/// Maximum committed bytes that are applied at once, so that a long replay does not delay heartbeats.
+/// Maximum committed bytes that are applied at once, so that a long replay does not delay
+/// heartbeats.
 const APPLY_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// A member of a raft group. See the module.
@@ -112,9 +116,10 @@ struct Jitter {
 }
 
 impl Jitter {
-    /// The spread of the time until the next campaign, in election timeouts. Distant members collide if they start
-    /// campaigns within one message latency of each other, and a member whose log is behind can keep the only eligible
-    /// candidate from winning. So the spread grows with each lost election.
+    /// The spread of the time until the next campaign, in election timeouts. Distant members
+    /// collide if they start campaigns within one message latency of each other, and a member whose
+    /// log is behind can keep the only eligible candidate from winning. So the spread grows with
+    /// each lost election.
     fn spread(&mut self, (term, role, leader): (u64, StateRole, u64)) -> usize {
         let (drawn_term, drawn_role, _) = self.drawn_for;
         if leader != raft::INVALID_ID {
@@ -133,8 +138,8 @@ impl Jitter {
 }
 
 impl Core {
-    /// A member from its restored log (see [`prepare`]). The state machine already holds the snapshot; entries
-    /// committed after it are in the first [`ready`](Self::ready).
+    /// A member from its restored log (see [`prepare`]). The state machine already holds the
+    /// snapshot; entries committed after it are in the first [`ready`](Self::ready).
     pub fn new(config: Config, restored: Restored) -> Result<Core, StartError> {
         let timing = config.timing;
         let own = restored.identity.own.raft_id;
@@ -219,8 +224,8 @@ impl Core {
         self.campaign = Campaign::Wanted;
     }
 
-    /// Changes the settings that can change while a member runs. Returns the new tick length if it changed; the driver
-    /// owns the clock.
+    /// Changes the settings that can change while a member runs. Returns the new tick length if it
+    /// changed; the driver owns the clock.
     pub fn configure(&mut self, settings: Settings) -> Option<Duration> {
         let changed = self.config.timing.tick != settings.tick;
         self.config.timing.tick = settings.tick;
@@ -298,8 +303,8 @@ impl Core {
         if self.membership.get(self.own).is_some() { known.or(told) } else { told.or(known) }
     }
 
-    /// A member with its newest address, which may be empty: a lagging member may not know the leader's address yet,
-    /// and unless it can respond, it never learns it.
+    /// A member with its newest address, which may be empty: a lagging member may not know the
+    /// leader's address yet, and unless it can respond, it never learns it.
     fn destination(&self, raft_id: RaftId) -> Member {
         let unknown = || Member { raft_id, node_id: String::new(), addr: String::new() };
         let mut member = self.locate(raft_id).cloned().unwrap_or_else(unknown);
@@ -309,8 +314,8 @@ impl Core {
         member
     }
 
-    /// Replaces the election timeout that raft drew from its own random source by one from this core's seed. Must be
-    /// called after everything that may change raft's state.
+    /// Replaces the election timeout that raft drew from its own random source by one from this
+    /// core's seed. Must be called after everything that may change raft's state.
     fn override_election_timeout(&mut self) {
         let raft = &mut self.raw.raft;
         let now = (raft.term, raft.state, raft.leader_id);
@@ -323,9 +328,9 @@ impl Core {
         raft.set_randomized_election_timeout(self.jitter.ticks);
     }
 
-    /// Whether a campaign may start. Not while a snapshot is being installed, because raft would look for entries that
-    /// are gone. And not, in a group of one, before the last entries are durable: the member would win at once, and
-    /// lead with a log that it may still lose.
+    /// Whether a campaign may start. Not while a snapshot is being installed, because raft would
+    /// look for entries that are gone. And not, in a group of one, before the last entries are
+    /// durable: the member would win at once, and lead with a log that it may still lose.
     fn may_campaign(&self) -> bool {
         !self.writes.installing() && (!self.raw.raft.prs().is_singleton() || self.all_persisted())
     }

@@ -17,8 +17,8 @@ pub struct RequestId(pub u64);
 /// A message and its destination.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Envelope {
-    /// The receiver. Its address may be newer than the one in the membership, if the member itself has announced it. It
-    /// is empty if unknown; the transport then asks another member for it.
+    /// The receiver. Its address may be newer than the one in the membership, if the member itself
+    /// has announced it. It is empty if unknown; the transport then asks another member for it.
     pub to: Member,
     /// The message.
     pub message: raftpb::Message,
@@ -33,7 +33,8 @@ pub struct Persist {
     pub batch: Batch,
 }
 
-/// Everything to do before the next call to the core, in the order that the [module](super) describes.
+/// Everything to do before the next call to the core, in the order that the [module](super)
+/// describes.
 #[derive(Debug, Default)]
 pub struct Output {
     /// Messages to send now.
@@ -45,8 +46,8 @@ pub struct Output {
     pub persist: Vec<Persist>,
     /// Events, in order.
     pub events: Vec<Event>,
-    /// Check whether the leader's process is gone: nothing listens at its address, or nothing answers there. Report the
-    /// result to [`Core::leader_checked`](super::Core::leader_checked).
+    /// Check whether the leader's process is gone: nothing listens at its address, or nothing
+    /// answers there. Report the result to [`Core::leader_checked`](super::Core::leader_checked).
     pub check_leader: Option<Member>,
 }
 
@@ -68,7 +69,8 @@ pub enum Event {
     Apply(Vec<Committed>),
     /// A proposal will not commit.
     Refused(Ticket, Refusal),
-    /// The epoch has ended. Refuse queued proposals with this reason, after the refusals before this event.
+    /// The epoch has ended. Refuse queued proposals with this reason, after the refusals before
+    /// this event.
     EpochEnded(Refusal),
     /// This member acts as the leader, and accepts proposals under this epoch.
     Leading(Epoch, u64),
@@ -82,9 +84,10 @@ pub enum Event {
         /// The snapshot's data.
         data: Bytes,
     },
-    /// Capture the state machine *now*. Encoding and staging can happen elsewhere. Then save it with the log store and
-    /// call [`Core::snapshot_saved`](super::Core::snapshot_saved), or
-    /// [`Core::snapshot_failed`](super::Core::snapshot_failed) if that failed or the log store discarded it.
+    /// Capture the state machine *now*. Encoding and staging can happen elsewhere. Then save it
+    /// with the log store and call [`Core::snapshot_saved`](super::Core::snapshot_saved), or
+    /// [`Core::snapshot_failed`](super::Core::snapshot_failed) if that failed or the log store
+    /// discarded it.
     TakeSnapshot {
         /// Describes the snapshot.
         meta: SnapshotMeta,
@@ -95,7 +98,8 @@ pub enum Event {
     Compact(u64),
     /// The members have changed.
     Members(Arc<Membership>),
-    /// Check that a healthy manager answers at this address, and report to [`Core::probed`](super::Core::probed).
+    /// Check that a healthy manager answers at this address, and report to
+    /// [`Core::probed`](super::Core::probed).
     Probe {
         /// The request that the check belongs to.
         request: RequestId,

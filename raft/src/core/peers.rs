@@ -1,7 +1,8 @@
 //! Which peers the group can count on.
 //!
-//! A leader judges by what a peer itself sends, and by its replication progress. A delivered message proves too little:
-//! another member may have the address now, or the peer's disk may hang. Other members only have the transport's reports.
+//! A leader judges by what a peer itself sends, and by its replication progress. A delivered
+//! message proves too little: another member may have the address now, or the peer's disk may hang.
+//! Other members only have the transport's reports.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -45,7 +46,8 @@ impl Peers {
         }
     }
 
-    /// Gives all members one election timeout to respond to a new leader before they count as unreachable.
+    /// Gives all members one election timeout to respond to a new leader before they count as
+    /// unreachable.
     pub fn mark_all_reachable(&mut self, members: impl Iterator<Item = RaftId>) {
         for member in members {
             self.mark_reachable(member);
@@ -89,8 +91,8 @@ impl Peers {
 }
 
 impl Core {
-    /// A leader hears from every member with each heartbeat, so one that is silent for an election timeout is
-    /// unreachable. The others expect nothing.
+    /// A leader hears from every member with each heartbeat, so one that is silent for an election
+    /// timeout is unreachable. The others expect nothing.
     pub(super) fn tick_peers(&mut self) {
         self.peers.now += 1;
         let (now, leads, timing) = (self.peers.now, self.is_leader(), self.config.timing);

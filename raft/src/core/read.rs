@@ -1,8 +1,10 @@
-//! Linearizable reads: one query to the leader for all waiting reads, then the wait until its index is applied.
+//! Linearizable reads: one query to the leader for all waiting reads, then the wait until its index
+//! is applied.
 //!
-//! A read may only use the answer to a query that was sent after the read was requested, so reads that arrive during a
-//! query wait for the next one. If no answer comes, another query is sent, and the first one stays open because its
-//! answer may only be slow. An answer serves the reads of its own query and of all earlier ones.
+//! A read may only use the answer to a query that was sent after the read was requested, so reads
+//! that arrive during a query wait for the next one. If no answer comes, another query is sent, and
+//! the first one stays open because its answer may only be slow. An answer serves the reads of its
+//! own query and of all earlier ones.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,15 +16,16 @@ use crate::ReadError;
 /// Maximum waiting reads; far more than any load produces.
 const WAITING_MAX: usize = 65_536;
 
-/// Ticks until an unanswered query is followed by another one. Queries are lost when the leader changes, or before the
-/// leader has committed an entry of its term.
+/// Ticks until an unanswered query is followed by another one. Queries are lost when the leader
+/// changes, or before the leader has committed an entry of its term.
 const RETRY_TICKS: u64 = 2;
 
-/// Timeout of a read in election timeouts while no leader is known: the group has probably lost its quorum.
+/// Timeout of a read in election timeouts while no leader is known: the group has probably lost its
+/// quorum.
 const TIMEOUT_ELECTIONS: u64 = 2;
 
-/// … and while a leader is known. An answer takes two round trips of up to an election timeout each, and the wait for
-/// the next query.
+/// … and while a leader is known. An answer takes two round trips of up to an election timeout
+/// each, and the wait for the next query.
 const TIMEOUT_WITH_LEADER_ELECTIONS: u64 = 4;
 
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +45,8 @@ struct IndexQuery {
 #[derive(Debug)]
 pub struct Reads {
     waiting: Vec<Read>,
-    /// Unanswered queries, in order. They are [`RETRY_TICKS`] apart and dropped with their last read, so there are few.
+    /// Unanswered queries, in order. They are [`RETRY_TICKS`] apart and dropped with their last
+    /// read, so there are few.
     queries: VecDeque<IndexQuery>,
     /// Confirmed reads, by the index that must be applied first.
     confirmed: BTreeMap<u64, Vec<Read>>,
@@ -50,7 +54,8 @@ pub struct Reads {
 }
 
 impl Reads {
-    /// `first_id` is random, so that an answer to a query from before a restart is not mistaken for a current one.
+    /// `first_id` is random, so that an answer to a query from before a restart is not mistaken for
+    /// a current one.
     pub fn new(first_id: u64) -> Self {
         Reads {
             waiting: Vec::new(),
@@ -86,7 +91,8 @@ impl Core {
         let entry = Entry { data: self.query_context(id).into(), ..Entry::default() };
         let mut message = Core::message(MessageType::MsgReadIndex);
         message.set_entries(vec![entry].into());
-        // Sent without this member's id: raft answers such a request directly, and adds the id when it forwards one.
+        // Sent without this member's id: raft answers such a request directly, and adds the id when
+        // it forwards one.
         if let Err(error) = self.raw.raft.step(message) {
             tracing::debug!("raft did not take a read: {error}");
         }
@@ -143,8 +149,8 @@ impl Core {
             let answer = Answer::Read(Err(ReadError::NoLeader));
             self.out.events.push(Event::Answer(request, answer));
         }
-        // A query without reads may still answer later ones that have none of their own, so only the oldest are
-        // dropped.
+        // A query without reads may still answer later ones that have none of their own, so only
+        // the oldest are dropped.
         while self.reads.queries.front().is_some_and(|query| query.reads.is_empty()) {
             self.reads.queries.pop_front();
         }

@@ -6,8 +6,8 @@ use super::{Campaign, Core, Output, address};
 use crate::{Batch, RaftId, message_check::PeerMessage, wire};
 
 impl Core {
-    /// What to do now. Empty if there is nothing to do, or if too many writes are in flight; then one must be reported
-    /// first.
+    /// What to do now. Empty if there is nothing to do, or if too many writes are in flight; then
+    /// one must be reported first.
     pub fn ready(&mut self) -> Output {
         while !self.ended {
             self.advance_transfer();
@@ -55,9 +55,10 @@ impl Core {
         self.override_election_timeout();
     }
 
-    /// Adds this member to a snapshot's voters if it is missing. A leader sends snapshots to members only, but etcd's
-    /// raft sends them with the voters at the snapshot's index, and this member may have been added later. Raft would
-    /// reject such a snapshot every time. The entry that adds this member follows the snapshot.
+    /// Adds this member to a snapshot's voters if it is missing. A leader sends snapshots to
+    /// members only, but etcd's raft sends them with the voters at the snapshot's index, and this
+    /// member may have been added later. Raft would reject such a snapshot every time. The entry
+    /// that adds this member follows the snapshot.
     fn complete_configuration(&self, message: &mut raft::eraftpb::Message) {
         if message.get_msg_type() != MessageType::MsgSnapshot {
             return;
@@ -124,8 +125,8 @@ impl Core {
         }
     }
 
-    /// Whether all committed entries are applied, since raft does not campaign with an unapplied conf change, and all
-    /// entries are durable.
+    /// Whether all committed entries are applied, since raft does not campaign with an unapplied
+    /// conf change, and all entries are durable.
     fn campaign_would_run(&self) -> bool {
         let log = &self.raw.raft.raft_log;
         !self.writes.installing() && self.all_persisted() && log.applied == log.committed

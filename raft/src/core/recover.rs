@@ -52,8 +52,8 @@ pub fn prepare(
     finish(recovered, membership)
 }
 
-/// Bootstraps a group of one. The log starts with the entry that adds this member, already committed, so that later
-/// members learn of the first one from the log.
+/// Bootstraps a group of one. The log starts with the entry that adds this member, already
+/// committed, so that later members learn of the first one from the log.
 fn found(
     config: &Config,
     node_id: String,
@@ -75,9 +75,10 @@ fn found(
     Ok(Recovered { identity, hard_state, snapshot: None, entries })
 }
 
-/// Disaster recovery. The whole log counts as committed: a disk learns late which entries are, and one that was
-/// acknowledged must not go. It is followed by entries that remove all other members, in the current term. One entry
-/// states this member's own address, so that there is at least one even if there is nobody to remove.
+/// Disaster recovery. The whole log counts as committed: a disk learns late which entries are, and
+/// one that was acknowledged must not go. It is followed by entries that remove all other members,
+/// in the current term. One entry states this member's own address, so that there is at least one
+/// even if there is nobody to remove.
 ///
 /// A member that its group has removed gets a new raft id, because removed ids are never reused.
 fn start_alone(
@@ -106,7 +107,8 @@ fn start_alone(
     let raft_id = match present {
         Some(this) => this.raft_id,
         None if members.is_removed(identity.raft_id) => random_raft_id(&mut rng),
-        // The entry that added this member comes after the snapshot and has not arrived. Only members get a snapshot.
+        // The entry that added this member comes after the snapshot and has not arrived. Only
+        // members get a snapshot.
         None if recovered.snapshot.is_some() => identity.raft_id,
         None => {
             let own = identity.raft_id;
@@ -121,7 +123,8 @@ fn start_alone(
         ConfChange::Add(own.clone())
     };
     let others = members.members().map(|member| member.raft_id).filter(|other| *other != raft_id);
-    // Voters in the snapshot's configuration that its membership lacks (they were added right after it).
+    // Voters in the snapshot's configuration that its membership lacks (they were added right after
+    // it).
     let unnamed = snapshot_voters
         .into_iter()
         .filter(|voter| *voter != raft_id && members.get(*voter).is_none());

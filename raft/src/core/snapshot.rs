@@ -7,13 +7,13 @@ use raft::{ProgressState, eraftpb::Entry};
 use super::{Core, Event};
 use crate::{RaftId, SnapshotMeta};
 
-/// The log in memory may be kept longer than configured, up to this many bytes, for followers that would otherwise need
-/// a whole snapshot.
+/// The log in memory may be kept longer than configured, up to this many bytes, for followers that
+/// would otherwise need a whole snapshot.
 const KEPT_BYTES_MAX: u64 = 128 * 1024 * 1024;
 
-/// A snapshot is due only when the entries since the last one hold at least this fraction (one in …) of its size. So a
-/// large state is not rewritten constantly while small entries arrive fast, and writing it costs at most twice its
-/// growth.
+/// A snapshot is due only when the entries since the last one hold at least this fraction (one in
+/// …) of its size. So a large state is not rewritten constantly while small entries arrive fast,
+/// and writing it costs at most twice its growth.
 const MIN_GROWTH_DIVISOR: u64 = 2;
 
 /// A failed snapshot is tried again after so many entries …
@@ -21,9 +21,9 @@ const RETRY_ENTRIES: u64 = 1_000;
 /// … or so many election timeouts.
 const RETRY_ELECTIONS: u64 = 10;
 
-/// Election timeouts after which a snapshot transfer without a report is retried. The transport reports much sooner;
-/// this covers lost reports, since raft itself would wait for ever. Long enough for a large snapshot over a slow
-/// connection: a minute, or ten with SwarmKit's ticks.
+/// Election timeouts after which a snapshot transfer without a report is retried. The transport
+/// reports much sooner; this covers lost reports, since raft itself would wait for ever. Long
+/// enough for a large snapshot over a slow connection: a minute, or ten with SwarmKit's ticks.
 const SENDING_ELECTIONS_MAX: u64 = 60;
 
 /// See the module.
@@ -38,8 +38,8 @@ pub struct Snapshots {
     taking: Option<u64>,
     not_before: u64,
     retry_tick: Option<u64>,
-    /// A snapshot is needed regardless of what was applied since (the keys were rotated), and the log should be
-    /// compacted up to it.
+    /// A snapshot is needed regardless of what was applied since (the keys were rotated), and the
+    /// log should be compacted up to it.
     forced: bool,
     compact_all: bool,
     /// Snapshot transfers to followers, with their start.
@@ -73,7 +73,8 @@ impl Snapshots {
 }
 
 impl Core {
-    /// Requests a snapshot soon, regardless of what was applied since the last one, and compaction of the log up to it.
+    /// Requests a snapshot soon, regardless of what was applied since the last one, and compaction
+    /// of the log up to it.
     pub fn force_snapshot(&mut self) {
         self.snapshots.forced = true;
     }
@@ -146,7 +147,8 @@ impl Core {
         }
     }
 
-    /// The last entry to drop. Keeps what up-to-date followers, and those receiving a snapshot, need next.
+    /// The last entry to drop. Keeps what up-to-date followers, and those receiving a snapshot,
+    /// need next.
     fn compact_through(&self, index: u64) -> u64 {
         if self.snapshots.compact_all {
             return index;

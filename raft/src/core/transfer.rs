@@ -1,18 +1,20 @@
 //! Leadership transfer.
 //!
-//! First, new proposals are refused and those in flight are allowed to commit, so that their proposers get a definite
-//! result. Then raft brings the successor's log up to date and tells it to campaign at once.
+//! First, new proposals are refused and those in flight are allowed to commit, so that their
+//! proposers get a definite result. Then raft brings the successor's log up to date and tells it to
+//! campaign at once.
 //!
-//! A follower can request a transfer with the message that etcd's followers send. This is used for stock leaders only;
-//! a Skep leader is asked by an rpc, which waits for proposals.
+//! A follower can request a transfer with the message that etcd's followers send. This is used for
+//! stock leaders only; a Skep leader is asked by an rpc, which waits for proposals.
 
 use raft::{ProgressState, StateRole, eraftpb::MessageType};
 
 use super::{Answer, Core, Event, RequestId};
 use crate::{RaftId, Refusal, TransferError};
 
-/// Timeouts of the steps of a transfer, in election timeouts. Raft itself gives up after one. After this member has
-/// stopped leading, the successor still has to win its election, which takes a round trip, and announce it.
+/// Timeouts of the steps of a transfer, in election timeouts. Raft itself gives up after one. After
+/// this member has stopped leading, the successor still has to win its election, which takes a
+/// round trip, and announce it.
 const STEP_ELECTIONS: u64 = 1;
 const ELECTION_ELECTIONS: u64 = 2;
 
@@ -77,8 +79,8 @@ impl Core {
         self.transfer = Some(Transfer { request, to, phase, since_tick: self.ticks });
     }
 
-    /// Transfers leadership to a member, or to the one with the most complete log (of equals, the one that has been
-    /// reachable for longest).
+    /// Transfers leadership to a member, or to the one with the most complete log (of equals, the
+    /// one that has been reachable for longest).
     pub fn transfer_to(&mut self, request: RequestId, to: Option<RaftId>) {
         let refusal = if !self.is_leader() {
             Some(TransferError::NotLeader)

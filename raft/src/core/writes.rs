@@ -7,17 +7,18 @@ use raft::eraftpb;
 use super::Core;
 use crate::{Batch, HardState};
 
-/// Maximum writes in flight. The log writer merges queued writes, so this bounds how far memory is ahead of the disk:
-/// some tens of megabytes, with appends of up to 64 KiB and a few large ones. At the limit, the core produces no more
-/// work until the disk has caught up.
+/// Maximum writes in flight. The log writer merges queued writes, so this bounds how far memory is
+/// ahead of the disk: some tens of megabytes, with appends of up to 64 KiB and a few large ones. At
+/// the limit, the core produces no more work until the disk has caught up.
 pub const WRITES_IN_FLIGHT_MAX: usize = 64;
 
-/// Election timeouts after which a leader with an unfinished write gives up leadership: its disk has stalled, and
-/// others can commit without it. A follower that stores nothing for as long is stalled too.
+/// Election timeouts after which a leader with an unfinished write gives up leadership: its disk
+/// has stalled, and others can commit without it. A follower that stores nothing for as long is
+/// stalled too.
 pub(super) const STALL_ELECTIONS: u64 = 3;
 
-/// Election timeouts without a write after which a member makes an empty one. Its answers wait for its writes, so a disk
-/// that hangs shows in an idle group too.
+/// Election timeouts without a write after which a member makes an empty one. Its answers wait for
+/// its writes, so a disk that hangs shows in an idle group too.
 const IDLE_ELECTIONS: u64 = 10;
 
 /// Answers to heartbeats are dropped while so many messages wait for one write.
@@ -41,8 +42,8 @@ pub struct Writes {
     last_number: u64,
     /// When the last write ended.
     busy_tick: u64,
-    /// A hard state in which only the commit index changed. Written with the next write, at the next tick at the
-    /// latest.
+    /// A hard state in which only the commit index changed. Written with the next write, at the
+    /// next tick at the latest.
     deferred: Option<HardState>,
 }
 
@@ -58,8 +59,8 @@ impl Writes {
 }
 
 impl Core {
-    /// Outputs the write of one Ready. Messages that need no write of this Ready still wait for earlier ones, because
-    /// raft counts Readys as persisted in order.
+    /// Outputs the write of one Ready. Messages that need no write of this Ready still wait for
+    /// earlier ones, because raft counts Readys as persisted in order.
     pub(super) fn write(
         &mut self,
         ready: u64,
@@ -124,7 +125,8 @@ impl Core {
         self.override_election_timeout();
     }
 
-    /// Writes only the commit index, so that it does not lag far behind on the disk of an idle member.
+    /// Writes only the commit index, so that it does not lag far behind on the disk of an idle
+    /// member.
     pub(super) fn flush_commit(&mut self) {
         if let Some(hard_state) = self.writes.deferred.take() {
             self.write_without_ready(Batch { hard_state: Some(hard_state), ..Batch::default() });

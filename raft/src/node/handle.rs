@@ -16,8 +16,8 @@ use crate::{
     message_check::{self, MessageVerdict, PeerMessage},
 };
 
-/// A handle to a running node. Cheap to clone; all queues behind it are bounded. When the last handle is dropped, the
-/// node stops without transferring leadership.
+/// A handle to a running node. Cheap to clone; all queues behind it are bounded. When the last
+/// handle is dropped, the node stops without transferring leadership.
 ///
 /// Futures can be dropped at any time. Their request may still be carried out.
 #[derive(Clone)]
@@ -33,19 +33,19 @@ pub struct NodeHandle {
 }
 
 impl NodeHandle {
-    /// Proposes an entry under an epoch. Does not block, and does not wait for the outcome, which is reported through
-    /// the [`StateMachine`](crate::StateMachine).
+    /// Proposes an entry under an epoch. Does not block, and does not wait for the outcome, which
+    /// is reported through the [`StateMachine`](crate::StateMachine).
     ///
-    /// An `Err` is final for this ticket and ends the epoch. `leading` is called with a new epoch if this member still
-    /// leads. `data` must not be empty: empty entries are not applied.
+    /// An `Err` is final for this ticket and ends the epoch. `leading` is called with a new epoch
+    /// if this member still leads. `data` must not be empty: empty entries are not applied.
     pub fn propose(&self, epoch: Epoch, ticket: Ticket, data: Bytes) -> Result<(), Refusal> {
         let outcome = self.proposals.push(epoch, Proposal { ticket, data });
         self.wake.notify_one();
         outcome
     }
 
-    /// Handles a message from a peer. Silently drops proposals, since only the leader proposes, and messages for other
-    /// members.
+    /// Handles a message from a peer. Silently drops proposals, since only the leader proposes, and
+    /// messages for other members.
     pub fn step(&self, message: raftpb::Message) -> Result<(), StepError> {
         let from = RaftId(message.from());
         if self.status.borrow().members.is_removed(from) {
@@ -72,8 +72,8 @@ impl NodeHandle {
         self.report(Report::Reachable(to));
     }
 
-    /// Reports that the connection to this member has closed. If it is the leader, its address is checked at once
-    /// ([`Transport::is_gone`](crate::Transport::is_gone)).
+    /// Reports that the connection to this member has closed. If it is the leader, its address is
+    /// checked at once ([`Transport::is_gone`](crate::Transport::is_gone)).
     pub fn report_disconnected(&self, from: RaftId) {
         self.report(Report::Disconnected(from));
     }
@@ -83,8 +83,8 @@ impl NodeHandle {
         self.report(Report::Snapshot { to, delivered });
     }
 
-    /// Reports that a peer says this member was removed (code `NotFound` with exactly SwarmKit's text). The node stops
-    /// with [`StopReason::Removed`].
+    /// Reports that a peer says this member was removed (code `NotFound` with exactly SwarmKit's
+    /// text). The node stops with [`StopReason::Removed`].
     pub fn report_removed(&self) {
         self.report(Report::Removed);
     }
@@ -94,24 +94,26 @@ impl NodeHandle {
         let _ = self.reports.try_send(report);
     }
 
-    /// Linearizable read barrier. When it returns, every write that was acknowledged anywhere before the call has been
-    /// applied here. Returns the applied index. Works on every member. Fails after two election timeouts without a
-    /// leader, and after four if the leader does not answer.
+    /// Linearizable read barrier. When it returns, every write that was acknowledged anywhere
+    /// before the call has been applied here. Returns the applied index. Works on every member.
+    /// Fails after two election timeouts without a leader, and after four if the leader does not
+    /// answer.
     pub async fn read_barrier(&self) -> Result<u64, ReadError> {
         self.ask(|reply| Command::Read { reply }).await.unwrap_or(Err(ReadError::Stopped))
     }
 
-    /// Adds a manager to the group, after a health check at its address. A known node keeps its raft id, and its
-    /// address is updated if it changed. A new node gets a raft id that was never used, and a vote at once: until it runs,
-    /// it may cost the group its quorum. Returns when the change is applied here. Leader only.
+    /// Adds a manager to the group, after a health check at its address. A known node keeps its
+    /// raft id, and its address is updated if it changed. A new node gets a raft id that was never
+    /// used, and a vote at once: until it runs, it may cost the group its quorum. Returns when the
+    /// change is applied here. Leader only.
     pub async fn join(&self, node_id: String, addr: String) -> Result<Joined, MembershipError> {
         self.ask(|reply| Command::Join { node_id, addr, learns: false, reply })
             .await
             .unwrap_or(Err(MembershipError::Stopped))
     }
 
-    /// Like [`join`](Self::join), but a new member is a learner first: it receives the log, and the leader gives it its
-    /// vote when it has caught up. One that does not within minutes is removed.
+    /// Like [`join`](Self::join), but a new member is a learner first: it receives the log, and the
+    /// leader gives it its vote when it has caught up. One that does not within minutes is removed.
     ///
     /// All members must know learners, and their state machines must store
     /// [`Membership::learners`](crate::Membership::learners) in snapshots.
@@ -130,29 +132,32 @@ impl NodeHandle {
         self.own
     }
 
-    /// Removes a member for good, unless that could cost the quorum. Returns when the change is applied here.
+    /// Removes a member for good, unless that could cost the quorum. Returns when the change is
+    /// applied here.
     pub async fn remove(&self, raft_id: RaftId) -> Result<(), MembershipError> {
         self.ask(|reply| Command::Remove { raft_id, reply })
             .await
             .unwrap_or(Err(MembershipError::Stopped))
     }
 
-    /// Whether the group would keep its quorum without this member: this member and the reachable other voters must be at
-    /// least (n - 1) / 2 + 1, where n is the present number of voters (SwarmKit's rule). A learner can always go.
+    /// Whether the group would keep its quorum without this member: this member and the reachable
+    /// other voters must be at least (n - 1) / 2 + 1, where n is the present number of voters
+    /// (SwarmKit's rule). A learner can always go.
     pub fn check_removal(&self, raft_id: RaftId) -> Result<(), MembershipError> {
         crate::membership::check_removal(&self.status.borrow(), raft_id)
     }
 
-    /// Transfers leadership to a member, or to the reachable member with the most complete log. Returns the new leader.
-    /// Proposals are refused during the transfer.
+    /// Transfers leadership to a member, or to the reachable member with the most complete log.
+    /// Returns the new leader. Proposals are refused during the transfer.
     pub async fn transfer(&self, to: Option<RaftId>) -> Result<RaftId, TransferError> {
         self.ask(|reply| Command::Transfer { to, reply })
             .await
             .unwrap_or(Err(TransferError::Stopped))
     }
 
-    /// Asks the leader to transfer leadership to `to`, or to this member, with the message that etcd's followers use.
-    /// Skep leaders ignore it: call [`transfer`](Self::transfer) there. Returns the new leader.
+    /// Asks the leader to transfer leadership to `to`, or to this member, with the message that
+    /// etcd's followers use. Skep leaders ignore it: call [`transfer`](Self::transfer) there.
+    /// Returns the new leader.
     pub async fn request_leadership(&self, to: Option<RaftId>) -> Result<RaftId, TransferError> {
         self.ask(|reply| Command::RequestLeadership { to, reply })
             .await
@@ -169,9 +174,9 @@ impl NodeHandle {
         self.status.clone()
     }
 
-    /// Rotates the keys that encrypt the files on disk. After it returns, everything new is encrypted with the
-    /// keyring's current key. A snapshot follows, which replaces data under older keys; [`Status::keys_in_use`] shows
-    /// when they are no longer needed.
+    /// Rotates the keys that encrypt the files on disk. After it returns, everything new is
+    /// encrypted with the keyring's current key. A snapshot follows, which replaces data under
+    /// older keys; [`Status::keys_in_use`] shows when they are no longer needed.
     pub async fn rotate_keys(&self, keys: Keyring) -> Result<(), RotateError> {
         self.ask(|reply| Command::Rotate { keys, reply }).await.unwrap_or(Err(RotateError::Stopped))
     }
@@ -188,8 +193,8 @@ impl NodeHandle {
         let _ = self.commands.send(Command::TakeSnapshot).await;
     }
 
-    /// Stops the node and waits until its log is closed. With `hand_over`, a leader first lets proposals in flight
-    /// commit and transfers leadership, for at most one election timeout.
+    /// Stops the node and waits until its log is closed. With `hand_over`, a leader first lets
+    /// proposals in flight commit and transfers leadership, for at most one election timeout.
     pub async fn stop(&self, hand_over: bool) -> StopReason {
         let _ = self.commands.send(Command::Stop { hand_over }).await;
         self.stopped().await

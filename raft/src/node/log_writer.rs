@@ -1,7 +1,7 @@
 //! The log writer: a thread that makes all calls to the log store.
 //!
-//! It takes all queued work at once and merges consecutive batches into one write (group commit). Its queue is bounded,
-//! and nobody waits for room in it: the core limits its writes in flight.
+//! It takes all queued work at once and merges consecutive batches into one write (group commit).
+//! Its queue is bounded, and nobody waits for room in it: the core limits its writes in flight.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -17,7 +17,8 @@ use crate::{
     core::{Envelope, WRITES_IN_FLIGHT_MAX},
 };
 
-/// Maximum queued tasks: all writes of the core, and some of every other kind, such as a snapshot to read per member.
+/// Maximum queued tasks: all writes of the core, and some of every other kind, such as a snapshot
+/// to read per member.
 const QUEUE_MAX: usize = WRITES_IN_FLIGHT_MAX + 128;
 
 /// Maximum entry bytes of a merged batch, so that one write does not delay others too long.
@@ -79,8 +80,8 @@ pub enum SubmitError {
 /// The requester of a key rotation, and its result.
 pub type Rotated = (oneshot::Sender<Result<(), RotateError>>, Result<(), RotateError>);
 
-/// Submits tasks to the log writer. When it is dropped, the thread finishes queued tasks, closes the log store and
-/// ends.
+/// Submits tasks to the log writer. When it is dropped, the thread finishes queued tasks, closes
+/// the log store and ends.
 pub struct LogWriter {
     queue: mpsc::Sender<LogTask>,
 }
@@ -128,7 +129,8 @@ pub async fn run(
     }
 }
 
-/// Retries until the node stops. Its answers wait for the write, so the leader does not count on it meanwhile.
+/// Retries until the node stops. Its answers wait for the write, so the leader does not count on it
+/// meanwhile.
 async fn append_with_retries(
     store: &mut impl LogStore,
     merged: &Merged,

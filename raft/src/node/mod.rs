@@ -1,5 +1,5 @@
-//! The node: a task that owns the core and executes its output, a thread that writes the log, and a handle for
-//! requests.
+//! The node: a task that owns the core and executes its output, a thread that writes the log, and a
+//! handle for requests.
 
 mod command;
 mod handle;
@@ -29,9 +29,9 @@ const COMMANDS_WAITING_MAX: usize = 1024;
 /// Maximum queued results of the log writer and of other background work. Senders wait for room.
 const ANSWERS_WAITING_MAX: usize = 256;
 
-/// Starts a node: loads its log, restores the state machine from the snapshot, and spawns the node's task. Must be
-/// called within a tokio runtime. If the future is dropped before it resolves, nothing runs, but the log may have been
-/// created.
+/// Starts a node: loads its log, restores the state machine from the snapshot, and spawns the
+/// node's task. Must be called within a tokio runtime. If the future is dropped before it resolves,
+/// nothing runs, but the log may have been created.
 pub async fn start<L: LogStore, S: StateMachine>(
     config: Config,
     start: Start,
@@ -135,7 +135,8 @@ impl<S: StateMachine> Parts<S> {
         let log_closed = self.log_closed;
         let running = tokio::spawn(task.run(inbox, timing, clock));
         tokio::spawn(async move {
-            // Should the raft library panic in spite of all checks, the node ends and the process goes on.
+            // Should the raft library panic in spite of all checks, the node ends and the process
+            // goes on.
             let reason = running.await.unwrap_or_else(|panic| {
                 tracing::error!("the raft node has panicked: {panic}");
                 StopReason::Fault(panic.to_string())

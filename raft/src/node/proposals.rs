@@ -1,7 +1,8 @@
-//! The proposal queue between proposers and the node's task: bounded, ordered, and closed at once when an epoch ends.
+//! The proposal queue between proposers and the node's task: bounded, ordered, and closed at once
+//! when an epoch ends.
 //!
-//! The lock guarantees that after a refused proposal all later ones are refused too: a proposal is either queued under
-//! the current epoch, or its proposer was told that it is refused.
+//! The lock guarantees that after a refused proposal all later ones are refused too: a proposal is
+//! either queued under the current epoch, or its proposer was told that it is refused.
 
 use std::collections::VecDeque;
 
@@ -10,8 +11,8 @@ use parking_lot::Mutex;
 
 use crate::{Epoch, Refusal, Ticket, config::PROPOSAL_BYTES_MAX};
 
-/// Maximum queued proposals. The task drains the whole queue for each batch, so this bounds what arrives between two.
-/// A few hundred writers produce far fewer.
+/// Maximum queued proposals. The task drains the whole queue for each batch, so this bounds what
+/// arrives between two. A few hundred writers produce far fewer.
 const WAITING_MAX: usize = 8192;
 
 /// … and their total bytes: a few rounds of large entries.

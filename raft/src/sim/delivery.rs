@@ -62,8 +62,8 @@ impl<P: Program> World<P> {
         self.round(place)
     }
 
-    /// Reports to the sender whether a message was delivered. A report from the receiver goes through the network; one
-    /// from the sender's own transport follows a timeout.
+    /// Reports to the sender whether a message was delivered. A report from the receiver goes
+    /// through the network; one from the sender's own transport follows a timeout.
     fn report_delivery(
         &mut self,
         receiver: Option<usize>,
@@ -77,7 +77,8 @@ impl<P: Program> World<P> {
         };
         match (delay, word) {
             (Some(delay), word) => self.queue.after(delay, SimEvent::Report { place, life, word }),
-            // The sender never learns that its snapshot arrived, and must treat it as lost after a while.
+            // The sender never learns that its snapshot arrived, and must treat it as lost after a
+            // while.
             (None, DeliveryReport::Snapshot(to, _)) => {
                 let word = DeliveryReport::Snapshot(to, false);
                 self.queue.after(1_000, SimEvent::Report { place, life, word });
@@ -134,8 +135,8 @@ impl<P: Program> World<P> {
         }
     }
 
-    /// Finds a peer that has moved, as a transport does: it asks another member. A lagging member has an outdated
-    /// address in its own membership, and would otherwise never learn the new one.
+    /// Finds a peer that has moved, as a transport does: it asks another member. A lagging member
+    /// has an outdated address in its own membership, and would otherwise never learn the new one.
     fn resolve(&self, from: usize, to: RaftId) -> Option<usize> {
         let now_ms = self.queue.now_ms;
         let reachable = |other: &usize| {
@@ -150,7 +151,8 @@ impl<P: Program> World<P> {
     }
 }
 
-/// Converts entries for a peer that does not support the newest format. The sender's log keeps the original.
+/// Converts entries for a peer that does not support the newest format. The sender's log keeps the
+/// original.
 fn rewrite<P: Program>(message: &mut raftpb::Message) {
     for entry in &mut message.entries {
         if entry.r#type() == raftpb::EntryType::EntryNormal {

@@ -64,7 +64,8 @@ impl World<Kv> {
     }
 }
 
-/// The median time without a leader, and the number of elections, for a fault that is repeated in each seed.
+/// The median time without a leader, and the number of elections, for a fault that is repeated in
+/// each seed.
 fn measure(size: usize, fault: impl Fn(&mut World<Kv>, usize)) -> (u64, u64) {
     let (mut pauses, mut elections) = (Vec::new(), 0);
     for seed in 0..SEEDS {

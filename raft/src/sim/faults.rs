@@ -190,7 +190,8 @@ impl<P: Program> World<P> {
         Ok(())
     }
 
-    /// Restarts all members, so that none knows a leader; then several campaign: see [`DelayedFault::Contest`].
+    /// Restarts all members, so that none knows a leader; then several campaign: see
+    /// [`DelayedFault::Contest`].
     fn storm(&mut self, voter: usize) {
         for place in self.up() {
             self.kill(place);
@@ -199,8 +200,9 @@ impl<P: Program> World<P> {
         self.queue.after(5, SimEvent::DelayedFault(DelayedFault::Contest { voter }));
     }
 
-    /// Advances clocks so that members campaign at the same time, all but the first over slow connections. A voter
-    /// loses power during the election, and sometimes the first candidate is cut off.
+    /// Advances clocks so that members campaign at the same time, all but the first over slow
+    /// connections. A voter loses power during the election, and sometimes the first candidate is
+    /// cut off.
     fn contest(&mut self, voter: usize) -> Result<(), Violation> {
         let mut candidates: Vec<_> = self.up().into_iter().filter(|p| *p != voter).collect();
         if candidates.is_empty() {

@@ -45,7 +45,8 @@ impl<P: Program> World<P> {
         }
     }
 
-    /// For [`Sabotage::ReuseId`](super::Sabotage::ReuseId): a member that lost its disk comes back under its old id.
+    /// For [`Sabotage::ReuseId`](super::Sabotage::ReuseId): a member that lost its disk comes back
+    /// under its old id.
     pub(super) fn come_back_as(&mut self, place: usize, raft_id: RaftId) {
         self.places[place].disk = SimDisk::new(format!("place{place}"));
         let others = self.places.iter().filter_map(|p| p.running());

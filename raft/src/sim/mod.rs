@@ -1,5 +1,5 @@
-//! Deterministic simulation: three to five members with the real core and log, on a simulated disk, network and clock,
-//! in one thread. A seed determines the whole history.
+//! Deterministic simulation: three to five members with the real core and log, on a simulated disk,
+//! network and clock, in one thread. A seed determines the whole history.
 //!
 //! | file | contents |
 //! |---|---|
@@ -18,7 +18,8 @@
 //! | [`sabotage`] | bugs to inject, to show that the simulation finds them |
 //! | [`runner`] | runs many seeds on many threads, and replays one |
 //!
-//! Apart from the runner's threads, nothing here reads a clock, sleeps, spawns, or uses any random source but the seed.
+//! Apart from the runner's threads, nothing here reads a clock, sleeps, spawns, or uses any random
+//! source but the seed.
 
 pub(crate) mod delivery;
 mod driver;

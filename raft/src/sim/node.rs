@@ -1,7 +1,8 @@
-//! A simulated member: what the node's task and its log writer do, in one thread and in virtual time.
+//! A simulated member: what the node's task and its log writer do, in one thread and in virtual
+//! time.
 //!
-//! Keep it in step with the node's task: the same proposal queue, the same merging of batches, the same order of
-//! outputs.
+//! Keep it in step with the node's task: the same proposal queue, the same merging of batches, the
+//! same order of outputs.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -46,8 +47,8 @@ pub struct Place<M> {
     pub disk_fails: bool,
     /// Whether the program version here supports the newest entry format.
     pub newest_format: bool,
-    /// Whether members here send snapshots like etcd's raft: with the configuration at the snapshot's index, which
-    /// lacks members that were added later.
+    /// Whether members here send snapshots like etcd's raft: with the configuration at the
+    /// snapshot's index, which lacks members that were added later.
     pub etcd_snapshots: bool,
 }
 

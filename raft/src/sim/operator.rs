@@ -1,4 +1,5 @@
-//! The simulated operator: adds, removes and moves members, transfers leadership, and retries until it succeeds.
+//! The simulated operator: adds, removes and moves members, transfers leadership, and retries until
+//! it succeeds.
 
 use rand::Rng;
 
@@ -22,7 +23,8 @@ const MEMBERS_MAX: usize = 5;
 const MEMBERS_MIN: usize = 3;
 /// One in this many new members votes at once. The others are learners first.
 const VOTERS_ONE_IN: u32 = 5;
-/// Time after which a member that died is taken for dead. Longer than the leader needs to notice it.
+/// Time after which a member that died is taken for dead. Longer than the leader needs to notice
+/// it.
 const DEAD_AFTER_MS: u64 = 1_500;
 
 /// A change that the operator should make.
@@ -80,8 +82,8 @@ impl<P: Program> World<P> {
                 if changing || self.members() < MEMBERS_MIN {
                     return;
                 }
-                // Sometimes two members move at once. While any member has a current address of one of them, the others
-                // can still find it.
+                // Sometimes two members move at once. While any member has a current address of one
+                // of them, the others can still find it.
                 let others: Vec<_> =
                     self.up().into_iter().filter(|other| *other != place).collect();
                 if !others.is_empty() && self.rng.random_bool(0.3) {
@@ -104,8 +106,8 @@ impl<P: Program> World<P> {
         self.queue.after(50, SimEvent::Start { place });
     }
 
-    /// A member without a place: it was added, but its place never learned so, because it had been removed under an
-    /// earlier id.
+    /// A member without a place: it was added, but its place never learned so, because it had been
+    /// removed under an earlier id.
     fn nobody_runs(&self) -> Option<RaftId> {
         let newest = self.invariants.memberships.newest()?;
         let runs = |id| self.places.iter().any(|place| place.raft_id == Some(id));
@@ -119,7 +121,8 @@ impl<P: Program> World<P> {
         })
     }
 
-    /// Number of members whose state is on a disk. Removed members that have not learned of it do not count.
+    /// Number of members whose state is on a disk. Removed members that have not learned of it do
+    /// not count.
     pub(super) fn members(&self) -> usize {
         let newest = self.invariants.memberships.newest();
         let is_member = |id: RaftId| newest.is_some_and(|newest| newest.get(id).is_some());
@@ -132,9 +135,10 @@ impl<P: Program> World<P> {
         newest.into_iter().flat_map(|newest| newest.voters()).map(|member| member.raft_id).collect()
     }
 
-    /// Only if no change is in progress and all members have known the voters for a while. Raft counts the voters that a
-    /// member has applied. If the survivors of a crash forgot that a change was committed, they would count a removed
-    /// member, or miss a new one, and the loss of a disk would cost the quorum.
+    /// Only if no change is in progress and all members have known the voters for a while. Raft
+    /// counts the voters that a member has applied. If the survivors of a crash forgot that a
+    /// change was committed, they would count a removed member, or miss a new one, and the loss of
+    /// a disk would cost the quorum.
     pub(super) fn may_lose_a_disk(&self) -> bool {
         let changing = self.operator.orders.iter().any(|o| !matches!(o, Order::Transfer));
         let newest = self.invariants.memberships.newest();
@@ -241,7 +245,8 @@ impl<P: Program> World<P> {
         dead.first().filter(|_| removed > 0).copied().map(Order::Remove)
     }
 
-    /// The member at a place has learned that it was removed, so there is no member left to add again.
+    /// The member at a place has learned that it was removed, so there is no member left to add
+    /// again.
     pub(super) fn removed(&mut self, place: usize) {
         self.places[place].raft_id = None;
         self.places[place].state = State::Empty;
@@ -287,7 +292,8 @@ impl<P: Program> World<P> {
         if matches!(self.places[place].state, State::Joining) {
             self.start_joiner(place, joined);
         } else if self.places[place].raft_id != Some(joined.raft_id) {
-            // The member that was to move had been removed, so its request added a new member, which nobody will run.
+            // The member that was to move had been removed, so its request added a new member,
+            // which nobody will run.
             self.order(Order::Remove(joined.raft_id));
         }
     }
@@ -303,7 +309,8 @@ mod tests {
     use super::super::{Scenario, kv::Kv};
     use super::*;
 
-    /// A member may have moved before it learned of its removal, and then waits to be added with its new address.
+    /// A member may have moved before it learned of its removal, and then waits to be added with
+    /// its new address.
     #[test]
     fn nobody_waits_for_a_member_that_was_removed_to_be_let_in() {
         let mut world = World::new(0, Scenario::default(), Kv::new(false));

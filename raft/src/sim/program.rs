@@ -13,8 +13,9 @@ use crate::{Epoch, ReadError, Refusal, StateMachine, Ticket};
 
 /// A state machine with its clients.
 ///
-/// The rules: use no clock, no threads, and no random source but the given one. Every proposal must be unique in a
-/// history, since the simulation identifies proposals by their bytes: include the place, the instance and a number.
+/// The rules: use no clock, no threads, and no random source but the given one. Every proposal must
+/// be unique in a history, since the simulation identifies proposals by their bytes: include the
+/// place, the instance and a number.
 pub trait Program {
     /// The replica on each member.
     type Machine: StateMachine;
@@ -22,23 +23,25 @@ pub trait Program {
     /// Creates an empty replica at a place. It proposes through `host`.
     fn machine(&mut self, host: Host) -> Self::Machine;
 
-    /// Converts an entry for members that do not support the newest format ([`Host::newest_format`]). An entry in the
-    /// older format is returned unchanged. Programs with one format only need neither.
+    /// Converts an entry for members that do not support the newest format
+    /// ([`Host::newest_format`]). An entry in the older format is returned unchanged. Programs with
+    /// one format only need neither.
     fn older_format(data: &Bytes) -> Bytes {
         data.clone()
     }
 
-    /// Whether snapshots contain [`Membership::learners`](crate::Membership::learners). Then most new members join as
-    /// learners.
+    /// Whether snapshots contain [`Membership::learners`](crate::Membership::learners). Then most
+    /// new members join as learners.
     fn stores_learners() -> bool {
         false
     }
 
-    /// Lets the clients act. Called every few virtual milliseconds, during faults and while the group heals.
+    /// Lets the clients act. Called every few virtual milliseconds, during faults and while the
+    /// group heals.
     fn turn(&mut self, turn: &mut Turn<'_, Self::Machine>);
 
-    /// A read barrier requested in a turn has completed; `machine` is the replica at that time. If the member stops,
-    /// this is never called.
+    /// A read barrier requested in a turn has completed; `machine` is the replica at that time. If
+    /// the member stops, this is never called.
     fn read_done(
         &mut self,
         read: ReadToken,
@@ -53,7 +56,8 @@ pub trait Program {
     /// Faults have ended. Clients may finish their operations, and should start few new ones.
     fn calm(&mut self) {}
 
-    /// Whether clients have been served since [`calm`](Self::calm). The group does not count as healed before.
+    /// Whether clients have been served since [`calm`](Self::calm). The group does not count as
+    /// healed before.
     fn content(&self) -> bool {
         true
     }
@@ -76,7 +80,8 @@ pub trait Program {
 /// An event of a watcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Watched {
-    /// A watcher, with a number that the program uses once, started with a view of everything up to this index.
+    /// A watcher, with a number that the program uses once, started with a view of everything up to
+    /// this index.
     Began {
         /// Its number.
         watcher: u64,
@@ -103,8 +108,8 @@ pub struct Host {
     pub place: usize,
     /// Number of the member instance.
     pub life: u32,
-    /// Whether this member supports the newest entry format. One that does not receives no such entries, and must not
-    /// propose any.
+    /// Whether this member supports the newest entry format. One that does not receives no such
+    /// entries, and must not propose any.
     pub newest_format: bool,
     pub(super) older_format: fn(&Bytes) -> Bytes,
     pub(super) proposals: Arc<Proposals>,

@@ -14,8 +14,8 @@ pub const FIRST_VARIABLE: &str = "SKEP_SIM_FIRST";
 /// Number of seeds.
 pub const SEEDS_VARIABLE: &str = "SKEP_SIM_SEEDS";
 
-/// Runs `count` seeds from `first` on, on as many threads as there are processors. Returns the reports in the order of
-/// the seeds. Stops early after a failure.
+/// Runs `count` seeds from `first` on, on as many threads as there are processors. Returns the
+/// reports in the order of the seeds. Stops early after a failure.
 pub fn run_seeds<P: Program>(
     first: u64,
     count: u64,
@@ -47,8 +47,9 @@ pub fn run_seeds<P: Program>(
     reports
 }
 
-/// The body of a test: runs one seed if [`SEED_VARIABLE`] is set, otherwise [`SEEDS_VARIABLE`] or `count` seeds. `test`
-/// is the command that runs the test again, such as `cargo test -p … -- name`.
+/// The body of a test: runs one seed if [`SEED_VARIABLE`] is set, otherwise [`SEEDS_VARIABLE`] or
+/// `count` seeds. `test` is the command that runs the test again, such as
+/// `cargo test -p … -- name`.
 ///
 /// # Panics
 /// If an invariant is violated, with the command to replay it.

@@ -15,7 +15,8 @@ pub struct Scenario {
     pub places: usize,
     /// Duration of the faults in virtual milliseconds.
     pub chaos_ms: u64,
-    /// Maximum time to heal afterwards. Twenty election timeouts allow for a few split votes, a snapshot and a join.
+    /// Maximum time to heal afterwards. Twenty election timeouts allow for a few split votes, a
+    /// snapshot and a join.
     pub heal_ms_max: u64,
     /// A bug to inject.
     pub sabotage: Option<Sabotage>,
@@ -36,8 +37,8 @@ impl Default for Scenario {
     }
 }
 
-/// The faults of a seed and their frequency. Every seed omits some, because faults mask each other if all occur
-/// constantly.
+/// The faults of a seed and their frequency. Every seed omits some, because faults mask each other
+/// if all occur constantly.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FaultMix {
     /// Lost messages, per thousand.
@@ -130,7 +131,8 @@ impl FaultMix {
     }
 }
 
-/// The group's tick settings: usually ours, sometimes without pre-votes, as in a group with a stock manager.
+/// The group's tick settings: usually ours, sometimes without pre-votes, as in a group with a stock
+/// manager.
 pub(super) fn timing(rng: &mut StdRng, mix: &FaultMix) -> Timing {
     // Pre-votes prevent most contested elections.
     let pre_vote = rng.random_bool(if mix.is_storms() { 0.2 } else { 0.8 });
@@ -139,10 +141,12 @@ pub(super) fn timing(rng: &mut StdRng, mix: &FaultMix) -> Timing {
 
 /// One in this many histories has distant members.
 const FAR_APART_ONE_IN: u32 = 5;
-/// Latency between distant members. With other delays, a round trip stays below the election timeout.
+/// Latency between distant members. With other delays, a round trip stays below the election
+/// timeout.
 const FAR_WAY_MS: std::ops::Range<u64> = 20..450;
 
-/// The minimum latency of every message. Drawn from a separate random source, so that other histories do not change.
+/// The minimum latency of every message. Drawn from a separate random source, so that other
+/// histories do not change.
 pub(super) fn way_ms(seed: u64) -> u64 {
     let mut rng = StdRng::seed_from_u64(!seed);
     if rng.random_range(0..FAR_APART_ONE_IN) == 0 { rng.random_range(FAR_WAY_MS) } else { 0 }

@@ -1,4 +1,5 @@
-//! A hash of the history. Equal seeds must produce equal hashes; otherwise something is not deterministic.
+//! A hash of the history. Equal seeds must produce equal hashes; otherwise something is not
+//! deterministic.
 
 use std::fmt;
 

@@ -65,7 +65,8 @@ pub struct World<P: Program> {
     pub(super) scenario: Scenario,
     pub(super) program: P,
     pub(super) rng: StdRng,
-    /// Separate random source of the clients, so that a change of their behaviour does not change the faults.
+    /// Separate random source of the clients, so that a change of their behaviour does not change
+    /// the faults.
     client_rng: StdRng,
     pub(super) mix: FaultMix,
     pub(super) timing: Timing,
@@ -128,7 +129,8 @@ impl<P: Program> World<P> {
         self.trace.note(self.queue.now_ms, line);
     }
 
-    /// Runs a history: the group forms, faults are injected, it heals, all members lose power, and it heals again.
+    /// Runs a history: the group forms, faults are injected, it heals, all members lose power, and
+    /// it heals again.
     fn live(&mut self) -> Result<(), Violation> {
         let more = if self.mix.is_storms() { 0 } else { self.rng.random_range(0..3) };
         self.form(self.scenario.nodes_min + more)?;
@@ -208,8 +210,8 @@ impl<P: Program> World<P> {
         Err(Violation::new("healing", detail))
     }
 
-    /// What the group lacks to be healed: one active leader, all members running and up to date, nobody else running,
-    /// and clients served.
+    /// What the group lacks to be healed: one active leader, all members running and up to date,
+    /// nobody else running, and clients served.
     fn missing_for_health(&self) -> Option<String> {
         if let Some(order) = self.operator.orders.first() {
             return Some(format!("the operator is at {order:?}"));

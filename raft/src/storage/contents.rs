@@ -1,4 +1,5 @@
-//! The state that a log's batches add up to, and which batch may come next. Used by the running log and by its replay.
+//! The state that a log's batches add up to, and which batch may come next. Used by the running log
+//! and by its replay.
 
 use std::collections::VecDeque;
 
@@ -49,13 +50,15 @@ impl Contents {
         &self.entries
     }
 
-    /// Approximate upper limit of the entries' size in the file, however they are divided into frames.
+    /// Approximate upper limit of the entries' size in the file, however they are divided into
+    /// frames.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Adds a batch: its state, and the last entries up to `state.last`. They replace existing entries from their first
-    /// index on. Entries outside the range of the new state are dropped at both ends.
+    /// Adds a batch: its state, and the last entries up to `state.last`. They replace existing
+    /// entries from their first index on. Entries outside the range of the new state are dropped at
+    /// both ends.
     pub fn apply(
         &mut self,
         state: StateRecord,
@@ -82,7 +85,8 @@ impl Contents {
     }
 }
 
-/// Rejects a batch that does not fit the log, in particular one that would replace committed entries.
+/// Rejects a batch that does not fit the log, in particular one that would replace committed
+/// entries.
 pub fn check_batch(state: &StateRecord, batch: &Batch) -> Result<(), StorageError> {
     let (lowest, highest) = match &batch.snapshot {
         Some(snapshot) if snapshot.meta.index <= state.compacted => {
@@ -137,7 +141,8 @@ mod tests {
         list.into_iter()
     }
 
-    /// What a batch with a state `compacted`..`last` and its last `count` entries leaves of a log with entries 3 to 10.
+    /// What a batch with a state `compacted`..`last` and its last `count` entries leaves of a log
+    /// with entries 3 to 10.
     fn after(compacted: u64, last: u64, count: u64) -> Option<Vec<(u64, u64)>> {
         let mut contents = contents(2, 10);
         let state = StateRecord { compacted, last, ..StateRecord::default() };

@@ -1,9 +1,10 @@
 //! The disk as the storage code sees it: one flat folder of files.
 //!
-//! All disk access goes through these two traits, so that tests can use a disk that loses, tears and corrupts data and
-//! runs full ([`SimDisk`](super::sim_disk::SimDisk)). They guarantee no more than POSIX: written data is durable only
-//! after [`DiskFile::sync`], and a created, renamed or removed name only after [`Disk::sync_dir`]. Calls block; make
-//! them on the log writer's thread, never in an async task.
+//! All disk access goes through these two traits, so that tests can use a disk that loses, tears
+//! and corrupts data and runs full ([`SimDisk`](super::sim_disk::SimDisk)). They guarantee no more
+//! than POSIX: written data is durable only after [`DiskFile::sync`], and a created, renamed or
+//! removed name only after [`Disk::sync_dir`]. Calls block; make them on the log writer's thread,
+//! never in an async task.
 
 use std::fmt;
 use std::io;
@@ -16,7 +17,8 @@ pub trait Disk: fmt::Debug + Send + Sync + 'static {
     /// [`io::ErrorKind::NotFound`] if there is no such file; otherwise the disk's error.
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
 
-    /// Creates an empty file, or truncates an existing one. The name is durable after [`Disk::sync_dir`].
+    /// Creates an empty file, or truncates an existing one. The name is durable after
+    /// [`Disk::sync_dir`].
     ///
     /// # Errors
     /// The disk's error.
@@ -34,8 +36,8 @@ pub trait Disk: fmt::Debug + Send + Sync + 'static {
     /// The disk's error.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// The names of all that is in the folder, sorted. What has the name of a file and is none fails to open, so that the
-    /// error says what it is.
+    /// The names of all that is in the folder, sorted. What has the name of a file and is none
+    /// fails to open, so that the error says what it is.
     ///
     /// # Errors
     /// The disk's error.
@@ -51,7 +53,8 @@ pub trait Disk: fmt::Debug + Send + Sync + 'static {
     fn describe(&self, name: &str) -> String;
 }
 
-/// An open file with positional reads and writes. Handles can be shared, and see each other's writes.
+/// An open file with positional reads and writes. Handles can be shared, and see each other's
+/// writes.
 pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
     /// Length in bytes.
     ///
@@ -70,10 +73,12 @@ pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
     /// Fills `out` from `offset`.
     ///
     /// # Errors
-    /// [`io::ErrorKind::UnexpectedEof`] if the file ends before `out` is full; otherwise the disk's error.
+    /// [`io::ErrorKind::UnexpectedEof`] if the file ends before `out` is full; otherwise the disk's
+    /// error.
     fn read_at(&self, offset: u64, out: &mut [u8]) -> io::Result<()>;
 
-    /// Writes all of `data` at `offset`, growing the file if necessary. Durable after [`DiskFile::sync`].
+    /// Writes all of `data` at `offset`, growing the file if necessary. Durable after
+    /// [`DiskFile::sync`].
     ///
     /// # Errors
     /// The disk's error.
@@ -88,8 +93,8 @@ pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
     /// Makes the contents and the length durable.
     ///
     /// # Errors
-    /// The disk's error. Writes since the last successful sync may then be lost, even if reads still return them and a
-    /// later sync succeeds. So the caller must stop.
+    /// The disk's error. Writes since the last successful sync may then be lost, even if reads
+    /// still return them and a later sync succeeds. So the caller must stop.
     fn sync(&self) -> io::Result<()>;
 }
 
@@ -124,5 +129,6 @@ pub fn write_atomically(disk: &dyn Disk, name: &str, data: &[u8]) -> io::Result<
     disk.sync_dir()
 }
 
-/// Suffix of temporary files. A file with this suffix is incomplete and is removed when the folder is opened.
+/// Suffix of temporary files. A file with this suffix is incomplete and is removed when the folder
+/// is opened.
 pub const TEMP_SUFFIX: &str = ".new";

@@ -20,17 +20,19 @@ use super::seal::Sealer;
 use super::snapshot_file;
 use super::witness::Witness;
 
-/// The file that [`FileLog::check_free_space`] writes. If it is left behind, the next start removes it.
+/// The file that [`FileLog::check_free_space`] writes. If it is left behind, the next start removes
+/// it.
 const SPACE_CHECK_NAME: &str = "room.new";
 
 /// Settings of a log.
 #[derive(Clone, Copy, Debug)]
 pub struct FileLogConfig {
-    /// Snapshots kept besides the newest, while the log reaches back to them. An older one replaces the newest if that
-    /// is corrupt.
+    /// Snapshots kept besides the newest, while the log reaches back to them. An older one replaces
+    /// the newest if that is corrupt.
     pub older_snapshots_max: usize,
-    /// Maximum bytes of obsolete data in the log file before it is rewritten. Compactions remove them too; this limit
-    /// covers data that accumulates without any, such as the votes of a member that cannot reach its group.
+    /// Maximum bytes of obsolete data in the log file before it is rewritten. Compactions remove
+    /// them too; this limit covers data that accumulates without any, such as the votes of a member
+    /// that cannot reach its group.
     pub garbage_bytes_max: u64,
 }
 
@@ -93,7 +95,8 @@ impl Open {
 }
 
 impl FileLog {
-    /// A log in this folder. Reads and writes nothing before [`LogStore::load`] or [`LogStore::create`].
+    /// A log in this folder. Reads and writes nothing before [`LogStore::load`] or
+    /// [`LogStore::create`].
     pub fn new(disk: Arc<dyn Disk>, keys: &Keyring, config: FileLogConfig) -> Self {
         let sealer = Arc::new(Sealer::new(keys));
         let stage = Stage {
@@ -104,8 +107,8 @@ impl FileLog {
         Self { disk, config, sealer, stage: Arc::new(stage), open: None, failed: None }
     }
 
-    /// Checks that the disk has space for a new log: a member that was added but cannot store a log would cost its
-    /// group a vote. Blocks.
+    /// Checks that the disk has space for a new log: a member that was added but cannot store a log
+    /// would cost its group a vote. Blocks.
     ///
     /// # Errors
     /// The disk is full, or the folder is not writable.
@@ -158,8 +161,9 @@ impl FileLog {
         Ok(())
     }
 
-    /// Rewrites the log file without obsolete data. Returns false if no other file can be written, for lack of room or of
-    /// file descriptors. Then the present one goes on, which is whole, and may gather as much again before the next attempt.
+    /// Rewrites the log file without obsolete data. Returns false if no other file can be written,
+    /// for lack of room or of file descriptors. Then the present one goes on, which is whole, and
+    /// may gather as much again before the next attempt.
     fn rewrite_if_possible(&mut self) -> Result<bool, StorageError> {
         let Some(mut open) = self.open.take() else { return Ok(false) };
         let first = open.journal.number() + 1;
@@ -205,7 +209,8 @@ impl FileLog {
         Ok(())
     }
 
-    /// Removes the files of snapshots that are no longer listed. After a crash in between, the next start removes them.
+    /// Removes the files of snapshots that are no longer listed. After a crash in between, the next
+    /// start removes them.
     fn remove_files(&self, unlisted: &[SnapshotRecord]) -> Result<(), StorageError> {
         for record in unlisted {
             let name = snapshot_name(record.index, record.term);
@@ -219,9 +224,10 @@ impl FileLog {
         Ok(())
     }
 
-    /// The file is rewritten at each start, because what is read may be only in the system's cache: after a failed
-    /// sync, the cache still returns the data as if it were written. If the previous process stopped because of such a
-    /// failure, this one would trust the data and lose it at the next power failure.
+    /// The file is rewritten at each start, because what is read may be only in the system's cache:
+    /// after a failed sync, the cache still returns the data as if it were written. If the previous
+    /// process stopped because of such a failure, this one would trust the data and lose it at the
+    /// next power failure.
     fn load_folder(&mut self) -> Result<Option<Recovered>, StorageError> {
         if layout::inspect(&*self.disk)? == FolderState::Nothing {
             return Ok(None);

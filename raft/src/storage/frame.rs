@@ -1,4 +1,5 @@
-//! A frame of the log file: one encrypted batch after a plain header. Nothing here accesses the file.
+//! A frame of the log file: one encrypted batch after a plain header. Nothing here accesses the
+//! file.
 //!
 //! | bytes | |
 //! |---|---|
@@ -8,8 +9,9 @@
 //! | 4 | id of the encryption key; the record contains it too, but that of a torn frame is unreliable |
 //! | … | the encrypted [`FrameRecord`] |
 //!
-//! The frame is authenticated with the batch number and its file, which the seal of the file's first frame identifies.
-//! So remains of another file in a reused block, or of a frame that was cut off and rewritten, are rejected.
+//! The frame is authenticated with the batch number and its file, which the seal of the file's
+//! first frame identifies. So remains of another file in a reused block, or of a frame that was cut
+//! off and rewritten, are rejected.
 
 use prost::Message;
 
@@ -18,8 +20,8 @@ use crate::KeyId;
 use super::records::FrameRecord;
 use super::seal::{OVERHEAD_BYTES, OpenError, SealId, Sealer, Slot};
 
-/// Frames start at multiples of this, the largest atomic write of a disk. So no sector with acknowledged data is ever
-/// rewritten, and a header is written completely or not at all.
+/// Frames start at multiples of this, the largest atomic write of a disk. So no sector with
+/// acknowledged data is ever rewritten, and a header is written completely or not at all.
 pub const FRAME_ALIGN_BYTES: u64 = 512;
 
 /// Length of the header before the encrypted record.

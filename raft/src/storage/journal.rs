@@ -1,11 +1,12 @@
 //! Writes the log file: a sequence of frames in a file that is extended with zeros in advance.
 //!
-//! A batch is one write and one sync. The zeros are actually written, so that a sync changes only data, not the file's
-//! length or block allocation, which would cost a file system commit each time. Only if a frame does not fit into the
-//! preallocated space does its sync include the extension.
+//! A batch is one write and one sync. The zeros are actually written, so that a sync changes only
+//! data, not the file's length or block allocation, which would cost a file system commit each
+//! time. Only if a frame does not fit into the preallocated space does its sync include the
+//! extension.
 //!
-//! Nothing in a file is ever overwritten. Obsolete data is dropped when a new file replaces the old one: at a
-//! compaction, when too much has accumulated, and at each start.
+//! Nothing in a file is ever overwritten. Obsolete data is dropped when a new file replaces the old
+//! one: at a compaction, when too much has accumulated, and at each start.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -19,11 +20,12 @@ use super::layout::{LOG_NAME, LOG_TEMP_NAME, io_error};
 use super::records::{EntryRecord, FrameRecord, HeadRecord, IdentityRecord, StateRecord};
 use super::seal::{SealId, Sealer};
 
-/// Preallocated bytes: enough for hundreds of small batches, and written in a fraction of a millisecond.
+/// Preallocated bytes: enough for hundreds of small batches, and written in a fraction of a
+/// millisecond.
 pub const GROW_BYTES: usize = 256 << 10;
 
-/// Entry bytes per frame of a new file: large enough to make encryption overhead negligible, small enough to read with
-/// little memory.
+/// Entry bytes per frame of a new file: large enough to make encryption overhead negligible, small
+/// enough to read with little memory.
 pub const FRAME_ENTRIES_BYTES: usize = 1 << 20;
 
 /// A buffer that grew beyond this for a large batch is freed.
@@ -48,8 +50,8 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Writes a new file with just these contents next to the log. Its first batch has number `first`. The file is valid
-    /// only after the caller has synced and renamed it.
+    /// Writes a new file with just these contents next to the log. Its first batch has number
+    /// `first`. The file is valid only after the caller has synced and renamed it.
     pub fn write_temp(
         disk: &dyn Disk,
         sealer: &Sealer,

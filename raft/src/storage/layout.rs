@@ -1,8 +1,9 @@
 //! The files of the folder, the order of their creation, and the format version.
 //!
-//! The order makes the state after a crash unambiguous: the log is written to a temporary file and synced, then
-//! `format` is written, then the log is renamed. So without `format` no log was ever in use. With `format` but without
-//! `log`, the rename must be completed, or, if there is no temporary file, somebody has removed the log.
+//! The order makes the state after a crash unambiguous: the log is written to a temporary file and
+//! synced, then `format` is written, then the log is renamed. So without `format` no log was ever
+//! in use. With `format` but without `log`, the rename must be completed, or, if there is no
+//! temporary file, somebody has removed the log.
 
 use std::io;
 
@@ -49,7 +50,8 @@ pub fn snapshot_name(index: u64, term: u64) -> String {
     format!("{SNAPSHOT_PREFIX}{index:020}-{term:020}")
 }
 
-/// Checks the folder and its version, and completes a creation that was interrupted at its last step.
+/// Checks the folder and its version, and completes a creation that was interrupted at its last
+/// step.
 pub fn inspect(disk: &dyn Disk) -> Result<FolderState, StorageError> {
     let folder = disk.describe("");
     let names = disk.list().map_err(io_error(format!("list {folder}")))?;
@@ -117,7 +119,8 @@ pub fn finish(disk: &dyn Disk) -> Result<(), StorageError> {
         .map_err(io_error(format!("rename {}", disk.describe(LOG_TEMP_NAME))))
 }
 
-/// Removes a log that could not be written to the end, so that another one can be: see [`remove_temp_files`]. Opens no file.
+/// Removes a log that could not be written to the end, so that another one can be: see
+/// [`remove_temp_files`]. Opens no file.
 pub fn discard_log_temp(disk: &dyn Disk) -> Result<(), StorageError> {
     let removed = match disk.remove(LOG_TEMP_NAME) {
         // It was not even created.
@@ -127,8 +130,9 @@ pub fn discard_log_temp(disk: &dyn Disk) -> Result<(), StorageError> {
     removed.map_err(io_error(format!("remove {}", disk.describe(LOG_TEMP_NAME))))
 }
 
-/// Removes temporary files, durably. Must be called before writing a temporary file of the same name: a crash could
-/// keep the rename of the new file and lose its creation, and then the incomplete file would get the final name.
+/// Removes temporary files, durably. Must be called before writing a temporary file of the same
+/// name: a crash could keep the rename of the new file and lose its creation, and then the
+/// incomplete file would get the final name.
 pub fn remove_temp_files(disk: &dyn Disk) -> Result<(), StorageError> {
     remove_if(disk, |name| name.ends_with(TEMP_SUFFIX))
 }

@@ -1,5 +1,5 @@
-//! The log, snapshots and identity of a member on disk. All records are encrypted and authenticated, and verified when
-//! read.
+//! The log, snapshots and identity of a member on disk. All records are encrypted and
+//! authenticated, and verified when read.
 //!
 //! [`FileLog`] manages one folder through the [`Disk`] trait:
 //!
@@ -11,12 +11,13 @@
 //! | `snapshot-INDEX-TERM` | a snapshot, encrypted in chunks; valid only if `log` lists it |
 //! | `*.new` | temporary files; removed when the folder is opened |
 //!
-//! The rules: nothing is acknowledged before it is synced. Acknowledged data is never overwritten. After an error
-//! nothing more is written. The type and position of a record are part of its authentication, so that one record cannot
-//! pass for another. This module knows nothing of Raft beyond terms and indexes.
+//! The rules: nothing is acknowledged before it is synced. Acknowledged data is never overwritten.
+//! After an error nothing more is written. The type and position of a record are part of its
+//! authentication, so that one record cannot pass for another. This module knows nothing of Raft
+//! beyond terms and indexes.
 //!
-//! `frame` encodes a frame, `journal` writes frames, `replay` reads them, and `contents` is the state that the batches
-//! add up to.
+//! `frame` encodes a frame, `journal` writes frames, `replay` reads them, and `contents` is the
+//! state that the batches add up to.
 
 mod contents;
 mod disk;

@@ -1,4 +1,5 @@
-//! A folder of the operating system for this process alone: mode 0700, files 0600, and a lock against other processes.
+//! A folder of the operating system for this process alone: mode 0700, files 0600, and a lock
+//! against other processes.
 
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io;
@@ -22,11 +23,12 @@ pub struct RealDisk {
 }
 
 impl RealDisk {
-    /// Opens the folder, creating it and its parents with mode 0700 if necessary. An existing folder's mode is changed
-    /// to 0700.
+    /// Opens the folder, creating it and its parents with mode 0700 if necessary. An existing
+    /// folder's mode is changed to 0700.
     ///
     /// # Errors
-    /// [`io::ErrorKind::ResourceBusy`] if another process has it open; otherwise the system's error.
+    /// [`io::ErrorKind::ResourceBusy`] if another process has it open; otherwise the system's
+    /// error.
     pub fn open(path: impl AsRef<Path>) -> io::Result<Self> {
         let path = path.as_ref().to_path_buf();
         DirBuilder::new().recursive(true).mode(0o700).create(&path)?;

@@ -25,7 +25,8 @@ impl FrameRecord {
         Self { state, head: None, entries: entries.iter().map(EntryRecord::new).collect() }
     }
 
-    /// The entries with their indexes. `None` if an entry type is unknown or there are too many entries.
+    /// The entries with their indexes. `None` if an entry type is unknown or there are too many
+    /// entries.
     pub fn take_entries(&mut self) -> Option<Vec<Entry>> {
         let records = std::mem::take(&mut self.entries);
         let first = (self.state.last + 1).checked_sub(records.len() as u64)?;

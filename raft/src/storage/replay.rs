@@ -1,8 +1,9 @@
 //! Reads the log file at the start: replays its batches and finds its end.
 //!
-//! The log ends where only zeros follow. If something else follows that is not the next batch, it is either the last
-//! batch, torn by a crash and never acknowledged, or corruption of acknowledged data. The first must be cut off.
-//! Cutting off the second would silently forget what others rely on. It is corruption if
+//! The log ends where only zeros follow. If something else follows that is not the next batch, it
+//! is either the last batch, torn by a crash and never acknowledged, or corruption of acknowledged
+//! data. The first must be cut off. Cutting off the second would silently forget what others rely
+//! on. It is corruption if
 //!
 //! - the batch existed before the file was renamed, or
 //! - the [`witness`](super::witness) shows that it, or a later batch, was acknowledged, or
@@ -22,8 +23,8 @@ use super::seal::{SealId, Sealer};
 /// The file is searched in pieces of this size, a multiple of [`FRAME_ALIGN_BYTES`].
 const SEARCH_BYTES: usize = 64 << 10;
 
-/// Maximum invalid frames to try while searching for a later batch. A sound file has none, except for a stray block of
-/// another file; with this many, the file is corrupt.
+/// Maximum invalid frames to try while searching for a later batch. A sound file has none, except
+/// for a stray block of another file; with this many, the file is corrupt.
 const SEARCH_OPENED_MAX: usize = 16;
 
 /// The result of a replay.
@@ -192,7 +193,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Finds a batch with a higher number than `next`, after the offset `at` where that one should be.
+    /// Finds a batch with a higher number than `next`, after the offset `at` where that one should
+    /// be.
     fn later(&self, at: u64, next: u64, file: SealId) -> Result<Option<u64>, StorageError> {
         let possible = next + 1..=next + self.len.saturating_sub(at) / FRAME_ALIGN_BYTES;
         let mut tried = 0;

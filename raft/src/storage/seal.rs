@@ -1,12 +1,13 @@
-//! Record encryption: AES-256-GCM with random nonces. The record's type and position are authenticated as associated
-//! data.
+//! Record encryption: AES-256-GCM with random nonces. The record's type and position are
+//! authenticated as associated data.
 //!
-//! An encrypted record is `ciphertext ‖ tag (16) ‖ nonce (12) ‖ key id (4, little-endian)`. Everything but the
-//! ciphertext is at the end, so that a record is encrypted in place. With the key id in each record, keys can be
-//! rotated without rewriting data. Random 96-bit nonces allow 2³² encryptions per key before a repetition becomes a
-//! concern (NIST SP 800-38D
-//! 8.3). A batch takes two, for its frame and the witness. At a thousand batches a second, that is more than three
-//! weeks of constant writes between two key rotations, and a key is also replaced at every rotation of the unlock key.
+//! An encrypted record is `ciphertext ‖ tag (16) ‖ nonce (12) ‖ key id (4, little-endian)`.
+//! Everything but the ciphertext is at the end, so that a record is encrypted in place. With the
+//! key id in each record, keys can be rotated without rewriting data. Random 96-bit nonces allow
+//! 2³² encryptions per key before a repetition becomes a concern (NIST SP 800-38D 8.3). A batch
+//! takes two, for its frame and the witness. At a thousand batches a second, that is more than
+//! three weeks of constant writes between two key rotations, and a key is also replaced at every
+//! rotation of the unlock key.
 
 use std::collections::BTreeMap;
 
@@ -127,8 +128,8 @@ impl Sealer {
         Ok((record, key))
     }
 
-    /// Decrypts in place, and returns the key that encrypted the record. After an error, the contents of the vector are
-    /// unspecified.
+    /// Decrypts in place, and returns the key that encrypted the record. After an error, the
+    /// contents of the vector are unspecified.
     pub fn open_in_place(&self, slot: Slot, sealed: &mut Vec<u8>) -> Result<KeyId, OpenError> {
         let (rest, key_id) =
             sealed.split_last_chunk_mut::<KEY_ID_BYTES>().ok_or(OpenError::Forged)?;

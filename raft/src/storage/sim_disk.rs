@@ -1,8 +1,8 @@
 //! A simulated disk in memory that fails in every way that a real one may.
 //!
-//! Unsynced changes are tracked. [`SimDisk::crash`] simulates a power failure: any subset of the unsynced writes
-//! (sector by sector), length changes, creations, renames and removals survives, chosen from a seed. The disk can also
-//! fail syncs, run full, fail reads, and corrupt bytes.
+//! Unsynced changes are tracked. [`SimDisk::crash`] simulates a power failure: any subset of the
+//! unsynced writes (sector by sector), length changes, creations, renames and removals survives,
+//! chosen from a seed. The disk can also fail syncs, run full, fail reads, and corrupt bytes.
 
 mod platter;
 
@@ -29,16 +29,18 @@ pub struct SimDisk {
 /// Faults to inject.
 #[derive(Clone, Debug, Default)]
 pub struct Faults {
-    /// The change with this number, counted from the disk's creation, and all later ones fail: the power is out.
+    /// The change with this number, counted from the disk's creation, and all later ones fail: the
+    /// power is out.
     pub power_out_at: Option<u64>,
-    /// After this many successful syncs the next one fails, and a random part of the unsynced data never becomes
-    /// durable.
+    /// After this many successful syncs the next one fails, and a random part of the unsynced data
+    /// never becomes durable.
     pub sync_fails_after: Option<u64>,
     /// Capacity. Growing beyond it fails with [`io::ErrorKind::StorageFull`].
     pub capacity_bytes: Option<u64>,
     /// Reads of these files fail.
     pub unreadable: Vec<String>,
-    /// No file can be created or opened, as when the process has too many open already. Open ones can be used.
+    /// No file can be created or opened, as when the process has too many open already. Open ones
+    /// can be used.
     pub no_more_files: bool,
     /// Syncs report success without effect, to show that tests detect it.
     pub syncs_lie: bool,
@@ -55,8 +57,8 @@ impl SimDisk {
         self.state.lock().faults = faults;
     }
 
-    /// Simulates a power failure: open handles become invalid, unsynced changes survive as `seed` decides, and faults
-    /// are cleared.
+    /// Simulates a power failure: open handles become invalid, unsynced changes survive as `seed`
+    /// decides, and faults are cleared.
     pub fn crash(&self, seed: u64) {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut state = self.state.lock();
@@ -199,8 +201,8 @@ impl Disk for SimDisk {
         if !state.faults.syncs_lie {
             state.name_changes.clear();
             state.durable_names = state.names.clone();
-            // No crash can restore them. A handle that is still open becomes invalid, which is stricter than a real
-            // disk.
+            // No crash can restore them. A handle that is still open becomes invalid, which is
+            // stricter than a real disk.
             state.drop_nameless();
         }
         Ok(())

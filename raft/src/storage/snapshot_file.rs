@@ -1,12 +1,13 @@
-//! Snapshot files: written to a temporary file, synced, renamed, with a sync of the folder; encrypted in chunks.
+//! Snapshot files: written to a temporary file, synced, renamed, with a sync of the folder;
+//! encrypted in chunks.
 //!
-//! This member's own snapshots and those from a leader use different temporary names, because both can be written at
-//! the same time.
+//! This member's own snapshots and those from a leader use different temporary names, because both
+//! can be written at the same time.
 //!
-//! A file is a sequence of `length (4, little-endian) ‖ encrypted chunk`. The first chunk is the header; the others are
-//! the data in pieces of [`CHUNK_BYTES`]. Each chunk is authenticated with the snapshot's index and term, its own
-//! number, and whether it is the last one. So a file that was truncated, extended, renamed or mixed with another is
-//! rejected.
+//! A file is a sequence of `length (4, little-endian) ‖ encrypted chunk`. The first chunk is the
+//! header; the others are the data in pieces of [`CHUNK_BYTES`]. Each chunk is authenticated with
+//! the snapshot's index and term, its own number, and whether it is the last one. So a file that
+//! was truncated, extended, renamed or mixed with another is rejected.
 
 use std::io;
 
@@ -23,12 +24,13 @@ use super::layout::{io_error, snapshot_name};
 use super::records::{SnapshotHeader, SnapshotRecord};
 use super::seal::{OVERHEAD_BYTES, OpenError, Sealer, Slot};
 
-/// Data per chunk: large enough to make encryption overhead negligible, small enough that a large snapshot needs little
-/// extra memory.
+/// Data per chunk: large enough to make encryption overhead negligible, small enough that a large
+/// snapshot needs little extra memory.
 const CHUNK_BYTES: usize = 1 << 20;
 /// Maximum size of a header, which holds a few ids.
 const HEADER_BYTES_MAX: usize = 1 << 20;
-/// Maximum plausible data length. A larger one is treated as damage before memory is allocated for it.
+/// Maximum plausible data length. A larger one is treated as damage before memory is allocated for
+/// it.
 const DATA_BYTES_MAX: u64 = 16 << 30;
 
 /// What to do about a damaged snapshot.
@@ -67,7 +69,8 @@ pub fn stage(
     write_temp(disk, sealer, &temp, meta, contents)
 }
 
-/// Renames a staged snapshot to its final name, durably. It is valid only once the log lists the returned record.
+/// Renames a staged snapshot to its final name, durably. It is valid only once the log lists the
+/// returned record.
 pub fn rename_staged(
     disk: &dyn Disk,
     staged: &StagedSnapshot,
@@ -98,8 +101,9 @@ fn name(
     Ok(SnapshotRecord { index, term, key: staged.key.0, file_bytes: staged.file_bytes })
 }
 
-/// A file that cannot be created or written is an error of this snapshot alone, whatever the reason: the log may still be
-/// written, and says so itself if not. That cannot be said of a failed sync.
+/// A file that cannot be created or written is an error of this snapshot alone, whatever the
+/// reason: the log may still be written, and says so itself if not. That cannot be said of a failed
+/// sync.
 fn write_temp(
     disk: &dyn Disk,
     sealer: &Sealer,
@@ -278,7 +282,8 @@ impl Reader<'_> {
         self.file.len().map_err(io_error(format!("read {}", self.path)))
     }
 
-    /// The header, and whether it is the only chunk; its authentication shows that before the contents are known.
+    /// The header, and whether it is the only chunk; its authentication shows that before the
+    /// contents are known.
     fn header(&mut self) -> Result<(SnapshotHeader, bool), StorageError> {
         let sealed = self.frame(HEADER_BYTES_MAX)?;
         let (index, term) = (self.record.index, self.record.term);
@@ -329,7 +334,8 @@ impl Reader<'_> {
         }
     }
 
-    /// A key id that neither the keyring nor the log's record has is a corrupt byte, not another key.
+    /// A key id that neither the keyring nor the log's record has is a corrupt byte, not another
+    /// key.
     fn unknown(&self, key: KeyId) -> StorageError {
         if key.0 == self.record.key {
             StorageError::UnknownKey { what: self.path.to_owned(), key }

@@ -1,10 +1,11 @@
 //! The witness file: tells a lost acknowledged batch from one that was never acknowledged.
 //!
-//! If the last batch of a log is damaged after a crash, the log continues from the batch before it. That is right if
-//! the batch was torn and never acknowledged. But corruption of an acknowledged batch looks the same, and dropping it
-//! would silently forget an entry or a vote. So after each batch is durable, its number is written to a separate file,
-//! before the batch is acknowledged. That write is not synced, to save a second wait. After a power failure the witness
-//! may be older than the log, which proves nothing, but it is never newer unless the log has lost a batch.
+//! If the last batch of a log is damaged after a crash, the log continues from the batch before it.
+//! That is right if the batch was torn and never acknowledged. But corruption of an acknowledged
+//! batch looks the same, and dropping it would silently forget an entry or a vote. So after each
+//! batch is durable, its number is written to a separate file, before the batch is acknowledged.
+//! That write is not synced, to save a second wait. After a power failure the witness may be older
+//! than the log, which proves nothing, but it is never newer unless the log has lost a batch.
 //!
 //! An unreadable witness is harmless: this one check is then skipped.
 

@@ -1,5 +1,5 @@
-//! Several cores over a network and disks that the test owns: nothing moves unless the test says so, and the same
-//! test is the same history each time.
+//! Several cores over a network and disks that the test owns: nothing moves unless the test says
+//! so, and the same test is the same history each time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,7 +1,9 @@
-//! A short random history per seed: members that lag, crash, hand over, join, are removed and cut off, with slow disks
-//! and a network that loses, repeats and reorders. At the end everything heals, and all members hold the same.
+//! A short random history per seed: members that lag, crash, hand over, join, are removed and cut
+//! off, with slow disks and a network that loses, repeats and reorders. At the end everything
+//! heals, and all members hold the same.
 //!
-//! The simulation proper has disks that tear and many more faults; this is the quick one, next to the code.
+//! The simulation proper has disks that tear and many more faults; this is the quick one, next to
+//! the code.
 
 use std::collections::BTreeSet;
 

@@ -71,8 +71,9 @@ async fn a_node_campaigns_after_the_ticks_that_it_was_given() {
     founder.stop(false).await;
     channels.disconnect(founder.own());
 
-    // For as long as nobody gives it time, a follower waits. How many ticks it takes is its own choice; it is no more than
-    // two election timeouts, or as many again when both have chosen the same.
+    // For as long as nobody gives it time, a follower waits. How many ticks it takes is its own
+    // choice; it is no more than two election timeouts, or as many again when both have chosen the
+    // same.
     let [(first, first_ticks), (second, second_ticks)] = &others[..] else {
         panic!("two are left")
     };

@@ -1,4 +1,5 @@
-//! Members that are far apart: whatever a group does, it does with any round trip below the election timeout.
+//! Members that are far apart: whatever a group does, it does with any round trip below the
+//! election timeout.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -77,7 +78,8 @@ fn reads_are_answered_within_two_round_trips_on_every_member() {
     for round_trip_ms in ROUND_TRIPS_MS {
         let mut far = Far::new(round_trip_ms);
         let mut asked = BTreeMap::new();
-        // A follower's question waits for the next one to be due, goes to the leader, and from there to a majority.
+        // A follower's question waits for the next one to be due, goes to the leader, and from
+        // there to a majority.
         let longest_ms = 2 * round_trip_ms + 3 * TICK_MS;
         for now_ms in 0..5_000 {
             if now_ms % 70 == 0 {

@@ -1,4 +1,5 @@
-//! Conf changes as a stock Docker Engine 20.10.24 wrote them: what they mean, and the same bytes again.
+//! Conf changes as a stock Docker Engine 20.10.24 wrote them: what they mean, and the same bytes
+//! again.
 
 use bytes::Bytes;
 use prost::Message as _;

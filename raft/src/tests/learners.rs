@@ -75,7 +75,8 @@ fn a_learner_that_falls_behind_gets_no_vote() {
     let mut group = Group::new(1);
     let joined = join(&mut group, true);
     let place = start(&mut group, joined.clone());
-    // Every write on its disk takes longer than an election timeout, and there is always one more to make.
+    // Every write on its disk takes longer than an election timeout, and there is always one more
+    // to make.
     group.members[place].slow_disk = true;
     for round in 0..20 {
         group.propose(0, &[&format!("{round}")]);

@@ -214,8 +214,8 @@ fn any_message() -> impl Strategy<Value = Message> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..Default::default() })]
 
-    /// A hostile member can say what it likes: the process lives. (Whether the group lives is another matter: raft
-    /// does not withstand traitors.)
+    /// A hostile member can say what it likes: the process lives. (Whether the group lives is
+    /// another matter: raft does not withstand traitors.)
     #[test]
     fn any_messages_at_all_do_not_panic(
         messages in proptest::collection::vec((0..3usize, 0..3usize, any_message()), 1..12),

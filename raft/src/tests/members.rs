@@ -243,12 +243,14 @@ fn a_member_catches_up_after_all_others_were_replaced_in_its_absence() {
     group.tick_until("it catches up", |group| group.members[2].recorder.entries() == ["after"]);
 }
 
-/// A restart forgets what was known to be committed, and with it where a member had moved to; the log still says it.
+/// A restart forgets what was known to be committed, and with it where a member had moved to; the
+/// log still says it.
 #[test]
 fn members_find_each_other_by_an_address_that_only_the_log_says() {
     let mut group = Group::new(3);
     let id = group.id(1);
-    // The leader admits a member at its new address and is gone before anybody else hears that this was committed.
+    // The leader admits a member at its new address and is gone before anybody else hears that this
+    // was committed.
     group.request(0, |core, request| core.join(request, "node1".into(), "10.9.9.9:1".into()));
     group.pump(0);
     while group.status(2).last_index < group.status(0).last_index {
@@ -272,7 +274,8 @@ fn members_find_each_other_by_an_address_that_only_the_log_says() {
     });
 }
 
-/// It has no log, so it counts itself among no voters and cannot campaign; and nobody sends it anything.
+/// It has no log, so it counts itself among no voters and cannot campaign; and nobody sends it
+/// anything.
 #[test]
 fn a_joiner_that_was_removed_before_it_had_the_log_learns_of_it() {
     let mut group = Group::new(3);

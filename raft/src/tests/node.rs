@@ -116,7 +116,8 @@ async fn a_queue_that_is_full_refuses_and_what_was_taken_is_a_prefix() {
     assert_eq!(node.recorder.entries().len(), taken);
 }
 
-/// A node in virtual time whose first proposal is not on the disk until the release, and whose second and third ones wait.
+/// A node in virtual time whose first proposal is not on the disk until the release, and whose
+/// second and third ones wait.
 async fn with_waiting_proposals() -> (Node, std::sync::mpsc::Sender<()>, u64) {
     let node = found(&Channels::default()).await;
     node.propose(1, "start").unwrap();
@@ -171,7 +172,8 @@ async fn leadership_moves_on_request_and_before_a_stop() {
     nodes[1].propose(1, "before the stop").unwrap();
     let term = nodes[1].handle.status().term;
     assert!(matches!(nodes[1].handle.stop(true).await, StopReason::Asked));
-    // The write was taken, so it was let commit; and the next leader did not have to wait for a silence.
+    // The write was taken, so it was let commit; and the next leader did not have to wait for a
+    // silence.
     assert!(nodes[1].recorder.seen().contains(&Seen::Committed(Ticket(1))));
     let status = nodes[0].until(|status| status.leader.is_some_and(|it| it != to)).await;
     assert_eq!(status.term, term + 1);

@@ -125,7 +125,8 @@ fn a_member_whose_log_was_put_back_from_an_older_copy_stops() {
         group.tick(2);
         group.members[2].store.edit(|disk| *disk = copy);
         group.restart(2, Start::Restart);
-        // The leader writes on, and must not make up for what is missing as if nothing had happened.
+        // The leader writes on, and must not make up for what is missing as if nothing had
+        // happened.
         group.propose(0, &["d"]);
         group.tick(5);
         let ended = group.members[2].ended.as_ref().expect("it must not go on");

@@ -1,4 +1,5 @@
-//! What a stack no longer needs after a deployment. Plans list it, and the end of the rollout removes it.
+//! What a stack no longer needs after a deployment. Plans list it, and the end of the rollout
+//! removes it.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -25,15 +26,16 @@ pub struct Unused {
     pub networks: Vec<Arc<Network>>,
 }
 
-/// Whether a deployment removes all that the stack does not need. Only a file says what is declared: the content that a rollback
-/// returns to may come from an older command line, which did not record that.
+/// Whether a deployment removes all that the stack does not need. Only a file says what is
+/// declared: the content that a rollback returns to may come from an older command line, which did
+/// not record that.
 pub fn removes_all_unused(deployment: &Deployment) -> bool {
     deployment.prune && deployment.origin == FILE_ORIGIN
 }
 
 impl Unused {
-    /// With `prune` all such objects; otherwise only the older versions of secrets and configs that `content` declares. `created`
-    /// are those of its secrets and configs that are not stored yet.
+    /// With `prune` all such objects; otherwise only the older versions of secrets and configs that
+    /// `content` declares. `created` are those of its secrets and configs that are not stored yet.
     pub fn find(
         tables: &Tables,
         stack: &str,

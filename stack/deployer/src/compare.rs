@@ -22,7 +22,8 @@ use crate::{
     references::{by_name, container},
 };
 
-/// The spec of a service as files have it: with names in place of IDs, and role constraints as the user wrote them.
+/// The spec of a service as files have it: with names in place of IDs, and role constraints as the
+/// user wrote them.
 pub fn written_spec(tables: &Tables, service: &Service) -> ServiceSpec {
     let mut spec = service.spec.as_ref().map(|spec| by_name(spec, tables)).unwrap_or_default();
     if let Some(task) = spec.task.as_mut().filter(|task| Form::Role.changes_task(task)) {
@@ -31,7 +32,8 @@ pub fn written_spec(tables: &Tables, service: &Service) -> ServiceSpec {
     spec
 }
 
-/// What must be done with `live` so that it has the spec `wanted`, which is completed with what no file can say.
+/// What must be done with `live` so that it has the spec `wanted`, which is completed with what no
+/// file can say.
 pub fn action(swarm: Swarm<'_>, wanted: &mut ServiceSpec, live: Option<&Service>) -> ChangeAction {
     let Some(live) = live else { return ChangeAction::Create };
     let own = written_spec(swarm.tables, live);
@@ -48,8 +50,8 @@ pub fn action(swarm: Swarm<'_>, wanted: &mut ServiceSpec, live: Option<&Service>
     }
 }
 
-/// Whether a job has completed, and only its registry credentials are new. An update would run it again, and the tokens of CI
-/// systems change with each deployment.
+/// Whether a job has completed, and only its registry credentials are new. An update would run it
+/// again, and the tokens of CI systems change with each deployment.
 fn is_done_anyway(
     swarm: Swarm<'_>,
     live: &Service,
@@ -73,7 +75,8 @@ pub fn has_spec(tables: &Tables, service: &Service, wanted: &ServiceSpec) -> boo
     own == wanted
 }
 
-/// Whether the service has the task of this spec. Others may have labelled it, or scaled it if it is no job; but not to 0.
+/// Whether the service has the task of this spec. Others may have labelled it, or scaled it if it
+/// is no job; but not to 0.
 pub fn has_task(tables: &Tables, service: &Service, wanted: &ServiceSpec) -> bool {
     let (own, mut wanted) = (written_spec(tables, service), wanted.clone());
     // A completed job keeps its old credentials.
@@ -83,7 +86,8 @@ pub fn has_task(tables: &Tables, service: &Service, wanted: &ServiceSpec) -> boo
     own.task == wanted.task && (own.mode == wanted.mode || is_scaled)
 }
 
-/// Whether a service that is no job has tasks that exited with code 0, and nothing but these and running ones.
+/// Whether a service that is no job has tasks that exited with code 0, and nothing but these and
+/// running ones.
 pub fn has_run_once(spec: &ServiceSpec, progress: &Progress) -> bool {
     !is_job_spec(spec)
         && can_complete(spec)
@@ -106,7 +110,8 @@ pub fn take_credentials(spec: &mut ServiceSpec) -> Option<PullOptions> {
     container(task)?.pull_options.take()
 }
 
-/// Sending the same spec again resumes a paused update, and starts a new run of a job that has failed.
+/// Sending the same spec again resumes a paused update, and starts a new run of a job that has
+/// failed.
 fn needs_another_attempt(swarm: Swarm<'_>, live: &Service, spec: &ServiceSpec) -> bool {
     let progress = || swarm.progress(live, Operation::Rollback);
     if is_job_spec(spec) {
@@ -118,8 +123,9 @@ fn needs_another_attempt(swarm: Swarm<'_>, live: &Service, spec: &ServiceSpec) -
         && !has_run_once(spec, &progress())
 }
 
-/// Keeps the autoscaler's replicas, the count of forced updates, the registry credentials unless there are new ones, and what a registry has said about the
-/// same image unless it was asked again. Dropping any of them would restart the tasks.
+/// Keeps the autoscaler's replicas, the count of forced updates, the registry credentials unless
+/// there are new ones, and what a registry has said about the same image unless it was asked again.
+/// Dropping any of them would restart the tasks.
 pub fn keep_what_files_lack(spec: &mut ServiceSpec, live: &ServiceSpec) {
     autoscale::keep_replicas(spec, autoscale::replicas(live));
     let (Some(task), Some(live_task)) = (&mut spec.task, &live.task) else { return };

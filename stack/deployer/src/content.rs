@@ -1,4 +1,5 @@
-//! Questions about the content of a stack, whose services refer to networks, secrets and configs by name.
+//! Questions about the content of a stack, whose services refer to networks, secrets and configs by
+//! name.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -42,8 +43,8 @@ pub(crate) fn indexes(services: &[StackService]) -> HashMap<&str, usize> {
         .collect()
 }
 
-/// The indexes of the services, each after those that it depends on. Fails if some could never start. A dependency that is not
-/// deployed, as when its profile is not active, does not count.
+/// The indexes of the services, each after those that it depends on. Fails if some could never
+/// start. A dependency that is not deployed, as when its profile is not active, does not count.
 pub(crate) fn start_order(services: &[StackService]) -> Result<Vec<usize>, Refused> {
     let indexes = indexes(services);
     let name_at = |index: usize| name(services[index].spec.as_ref());

@@ -24,7 +24,8 @@ use crate::{
 /// The shortest time between two writes that store nothing but progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A change of a service this long after the last write of a deployment is not one that the deployment failed to record.
+/// A change of a service this long after the last write of a deployment is not one that the
+/// deployment failed to record.
 const OUTDATED_AFTER_SECONDS: i64 = 60;
 
 /// The time of a step.
@@ -36,7 +37,8 @@ pub struct Now {
     pub time: Timestamp,
 }
 
-/// The controller of one stack. It only caches: a new one continues from what is stored, and starts the timeouts again.
+/// The controller of one stack. It only caches: a new one continues from what is stored, and starts
+/// the timeouts again.
 pub struct Controller {
     stack: String,
     running: Option<Running>,
@@ -56,8 +58,8 @@ impl Controller {
         Controller { stack: stack.to_owned(), running: None }
     }
 
-    /// Returns the next writes, or `None` if the stack has nothing more to do. Call it again when the writes are made or one has
-    /// failed, and from time to time.
+    /// Returns the next writes, or `None` if the stack has nothing more to do. Call it again when
+    /// the writes are made or one has failed, and from time to time.
     pub fn step(&mut self, swarm: Swarm<'_>, now: Now) -> Result<Option<Vec<Write>>, Refused> {
         let tables = swarm.tables;
         let all = deployments(tables, &self.stack)?;
@@ -109,7 +111,8 @@ impl Controller {
         self.running.as_ref().map(|running| running.author.clone()).unwrap_or_default()
     }
 
-    /// Fails the running deployment, because managers have refused `write` for a reason that a retry does not change.
+    /// Fails the running deployment, because managers have refused `write` for a reason that a
+    /// retry does not change.
     pub fn refused(&mut self, write: &Write, why: &str) {
         if let Some(running) = &mut self.running {
             running.rollout.refuse(format!("cannot {}: {why}", write.describe()));
@@ -146,7 +149,8 @@ impl Controller {
     }
 }
 
-/// A deployment may have rested for months under a leader that does not run them. It must not undo what was deployed meanwhile.
+/// A deployment may have rested for months under a leader that does not run them. It must not undo
+/// what was deployed meanwhile.
 fn check_not_outdated(
     tables: &Tables,
     deployment: &Deployment,
@@ -173,7 +177,8 @@ fn check_not_outdated(
     })
 }
 
-/// Stores the outcome, shortens the history, and after a success removes what the stack no longer needs.
+/// Stores the outcome, shortens the history, and after a success removes what the stack no longer
+/// needs.
 fn finish(
     tables: &Tables,
     mut deployment: Deployment,

@@ -1,6 +1,8 @@
-//! Tells whether a secret still has the content of the file, although managers do not give the data of secrets away.
+//! Tells whether a secret still has the content of the file, although managers do not give the data
+//! of secrets away.
 //!
-//! A label of the secret holds a salted digest that is slow to compute: whoever reads labels and names cannot try out passwords.
+//! A label of the secret holds a salted digest that is slow to compute: whoever reads labels and
+//! names cannot try out passwords.
 
 use std::num::NonZeroU32;
 

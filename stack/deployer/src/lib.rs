@@ -1,11 +1,12 @@
 //! Deployments of stacks, as pure functions of the swarm's objects and the time.
 //!
-//! [`plan()`] checks a request, says what it changes, and returns the writes that queue it. A [`Controller`] then runs the
-//! deployments of one stack, one at a time: each of its steps returns the next writes. All that it needs to continue is stored,
-//! and a write is decided from what is there, so it can be stopped and replaced at any time.
+//! [`plan()`] checks a request, says what it changes, and returns the writes that queue it. A
+//! [`Controller`] then runs the deployments of one stack, one at a time: each of its steps returns
+//! the next writes. All that it needs to continue is stored, and a write is decided from what is
+//! there, so it can be stopped and replaced at any time.
 //!
-//! The leader applies the writes in transactions. Under a stock or older leader, the command line lists the objects, runs the same
-//! code, and sends the writes through the Control service.
+//! The leader applies the writes in transactions. Under a stock or older leader, the command line
+//! lists the objects, runs the same code, and sends the writes through the Control service.
 
 #![forbid(unsafe_code)]
 

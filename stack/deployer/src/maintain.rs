@@ -64,12 +64,14 @@ pub fn clear(tables: &Tables, stack: &str) -> Result<Vec<Write>, Refused> {
     Ok(writes)
 }
 
-/// Removes the deployments of a stack that a tool has removed or cleared which knows only the configs.
+/// Removes the deployments of a stack that a tool has removed or cleared which knows only the
+/// configs.
 pub fn remove_stale(tables: &Tables, stack: &str) -> Result<Vec<Write>, Refused> {
     Ok(History::read(tables, stack)?.stale_removals(tables))
 }
 
-/// Stores the deployments that older command lines have made as typed objects. Stale ones must have been removed.
+/// Stores the deployments that older command lines have made as typed objects. Stale ones must have
+/// been removed.
 pub fn migrate(tables: &Tables, stack: &str) -> Result<Vec<Write>, Refused> {
     let (mut writes, mut known) = (Vec::new(), BTreeSet::new());
     for record in History::read(tables, stack)?.records.iter().filter(|record| record.can_migrate())
@@ -79,7 +81,8 @@ pub fn migrate(tables: &Tables, stack: &str) -> Result<Vec<Write>, Refused> {
     Ok(writes)
 }
 
-/// Removes content that belongs to no deployment: a leader can fail between two writes of a large one.
+/// Removes content that belongs to no deployment: a leader can fail between two writes of a large
+/// one.
 pub fn remove_unused_parts(tables: &Tables) -> Vec<Write> {
     let all: Result<Vec<Deployment>, _> = skep_resources::list(tables, &[]).collect();
     // A deployment that cannot be read may need any part.

@@ -1,4 +1,5 @@
-//! Published ports: conflicts within a stack and with other services, and ports that move between services of the stack.
+//! Published ports: conflicts within a stack and with other services, and ports that move between
+//! services of the stack.
 
 use std::collections::HashMap;
 
@@ -22,8 +23,9 @@ pub fn released(service: &Service, spec: &ServiceSpec) -> Option<ServiceSpec> {
     (ports.len() < before).then_some(own)
 }
 
-/// Checks that all `wanted` specs can publish their ports once the services that `changes` accepts are updated or removed.
-/// Returns the ports that move: the name of the service that needs one, and the name of the service that has it now.
+/// Checks that all `wanted` specs can publish their ports once the services that `changes` accepts
+/// are updated or removed. Returns the ports that move: the name of the service that needs one, and
+/// the name of the service that has it now.
 pub fn check<'s>(
     tables: &'s Tables,
     wanted: &[&'s ServiceSpec],

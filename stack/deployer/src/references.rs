@@ -1,4 +1,5 @@
-//! Networks, secrets and configs in the spec of a service: by name in files and in stored deployments, by ID in the swarm.
+//! Networks, secrets and configs in the spec of a service: by name in files and in stored
+//! deployments, by ID in the swarm.
 
 use std::collections::HashMap;
 
@@ -176,7 +177,8 @@ pub(crate) fn rename(
     }
 }
 
-/// The names of all networks, secrets and configs that a service refers to. Its spec must have names in place of IDs.
+/// The names of all networks, secrets and configs that a service refers to. Its spec must have
+/// names in place of IDs.
 pub fn names_used(spec: &ServiceSpec) -> NamesUsed {
     let (secrets, mut configs) = payload_names(spec);
     let mut networks: Vec<_> = spec.networks.iter().map(|network| network.target.clone()).collect();

@@ -27,7 +27,8 @@ pub enum Write {
     RemoveService(Arc<Service>),
     /// Changes a deployment or its content.
     Resource(skep_resources::Write),
-    /// A change that managers may refuse, such as the removal of a secret that a stopping task still uses.
+    /// A change that managers may refuse, such as the removal of a secret that a stopping task
+    /// still uses.
     Optional(Box<Write>),
 }
 

@@ -1,4 +1,5 @@
-//! A node with its path. Converts the node to the type that its field expects, and names the path in errors.
+//! A node with its path. Converts the node to the type that its field expects, and names the path
+//! in errors.
 
 use std::{borrow::Cow, collections::BTreeMap, fmt::Display, str::FromStr};
 
@@ -164,7 +165,8 @@ impl<'t> Entry<'t> {
             .map_err(|cause| self.refuse(format_args!("'{text}': {cause}")))
     }
 
-    /// A file mode. A string is always octal; an unquoted number is octal only with a leading `0` or `0o`.
+    /// A file mode. A string is always octal; an unquoted number is octal only with a leading `0`
+    /// or `0o`.
     pub fn mode(&self) -> Result<u32, Error> {
         let text = self.text()?;
         let mode = match self.node.value {

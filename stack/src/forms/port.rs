@@ -19,7 +19,8 @@ pub struct Published {
     pub address: Option<IpAddr>,
 }
 
-/// Ports from their short form, `[ADDRESS:][PUBLISHED:]TARGET[/PROTOCOL]`. A published port of 0 is chosen by the swarm.
+/// Ports from their short form, `[ADDRESS:][PUBLISHED:]TARGET[/PROTOCOL]`. A published port of 0 is
+/// chosen by the swarm.
 pub fn short(text: &str) -> Result<Published, InvalidValue> {
     let (ports, of) = text.split_once('/').unwrap_or((text, "tcp"));
     let of = if of.is_empty() { Protocol::Tcp } else { protocol(of)? };

@@ -1,7 +1,8 @@
-//! Converts merged files to swarm objects, with the same names, labels and defaults as `docker stack deploy`.
+//! Converts merged files to swarm objects, with the same names, labels and defaults as
+//! `docker stack deploy`.
 //!
-//! Services are built as Docker API types and then converted to protobuf messages by the API's own code, so omitted
-//! fields get the same defaults with both tools.
+//! Services are built as Docker API types and then converted to protobuf messages by the API's own
+//! code, so omitted fields get the same defaults with both tools.
 
 mod container;
 mod dependencies;
@@ -34,8 +35,8 @@ struct Declared<T> {
 
 /// The objects of a stack.
 ///
-/// Services refer to networks, secrets and configs by name, and the IDs are empty. A credential spec also refers to its
-/// config by name.
+/// Services refer to networks, secrets and configs by name, and the IDs are empty. A credential
+/// spec also refers to its config by name.
 #[derive(Clone, Default, PartialEq)]
 pub struct Objects {
     /// The networks that services use.

@@ -42,7 +42,8 @@ pub fn of(stack: &Stack, service: &Entry) -> Result<Vec<Mount<'static>>, Error> 
     Ok(mounts)
 }
 
-/// `[SOURCE:]TARGET[:OPTIONS]`. Unknown options are ignored, as by Docker: they are for other platforms.
+/// `[SOURCE:]TARGET[:OPTIONS]`. Unknown options are ignored, as by Docker: they are for other
+/// platforms.
 fn short(stack: &Stack, entry: &Entry) -> Result<Mount<'static>, Error> {
     let parts = volume::short(entry.text()?).map_err(|cause| entry.refuse(cause))?;
     let options = || parts.options.into_iter().flat_map(|options| options.split(','));

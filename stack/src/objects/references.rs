@@ -23,7 +23,8 @@ pub fn secrets(stack: &Stack, service: &Entry) -> Result<Vec<SecretReference<'st
     Ok(all)
 }
 
-/// The config references of a service, sorted by name. `credential_config` is read by the engine and is not mounted.
+/// The config references of a service, sorted by name. `credential_config` is read by the engine
+/// and is not mounted.
 pub fn configs(
     stack: &Stack,
     service: &Entry,
@@ -75,7 +76,8 @@ fn files(
     references.items()?.map(file).collect()
 }
 
-/// The credential spec of a Windows service account, and the name of the config that holds it, if any.
+/// The credential spec of a Windows service account, and the name of the config that holds it, if
+/// any.
 pub fn credential_spec(
     stack: &Stack,
     service: &Entry,

@@ -54,7 +54,8 @@ fn read<'t, T: Default>(
     entry.as_ref().map(read).transpose().map(Option::unwrap_or_default)
 }
 
-/// Compose limits the sum of memory and swap, but a swarm limits each. -1 means unlimited, and 0 means unset.
+/// Compose limits the sum of memory and swap, but a swarm limits each. -1 means unlimited, and 0
+/// means unset.
 fn swap(total: &Entry, memory_bytes: i64) -> Result<Option<i64>, Error> {
     match total.text()? {
         "-1" => return Ok(Some(-1)),

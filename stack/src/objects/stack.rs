@@ -47,7 +47,8 @@ impl Stack<'_> {
         Ok(self.labels(labels.unwrap_or_default()))
     }
 
-    /// The name of the object that is declared as `key` in a section such as `networks`. The object may have no fields.
+    /// The name of the object that is declared as `key` in a section such as `networks`. The object
+    /// may have no fields.
     pub fn name_of(&self, key: &str, object: Option<&Entry>) -> Result<Name, Error> {
         let given = object.map(|object| object.read("name", Entry::owned)).transpose()?.flatten();
         let external = object.and_then(|object| object.get("external"));
@@ -68,7 +69,8 @@ impl Stack<'_> {
         Ok(Name { name: given.or(old).unwrap_or_else(|| key.to_owned()), is_external: true })
     }
 
-    /// Looks up an object that a service refers to in a section such as `secrets`. `None` if it has no fields.
+    /// Looks up an object that a service refers to in a section such as `secrets`. `None` if it has
+    /// no fields.
     pub fn find(&self, section: &str, key: &str, user: &Entry) -> Result<Option<Entry<'_>>, Error> {
         let section_entry = self.root.get(section);
         match section_entry.as_ref().and_then(|entry| entry.node.get(key)) {

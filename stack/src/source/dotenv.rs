@@ -1,4 +1,5 @@
-//! Parses `.env` files as Docker Compose does: `NAME=value`, with quotes, escapes, comments and variables.
+//! Parses `.env` files as Docker Compose does: `NAME=value`, with quotes, escapes, comments and
+//! variables.
 
 use std::{fs::File, path::Path};
 
@@ -10,7 +11,8 @@ use super::{
 };
 use crate::error::Error;
 
-/// Adds the assignments of a file to `values`. A variable in a value is looked up in `outer`, then in `values`.
+/// Adds the assignments of a file to `values`. A variable in a value is looked up in `outer`, then
+/// in `values`.
 pub fn read(
     path: &Path,
     outer: &Variables,
@@ -138,7 +140,8 @@ fn statement(text: &str) -> Result<Statement<'_>, SyntaxError> {
     }
 }
 
-/// Parses the value at the start of `text`. Another statement may follow a closing quote on the same line.
+/// Parses the value at the start of `text`. Another statement may follow a closing quote on the
+/// same line.
 fn value(text: &str) -> Result<(Value, &str), SyntaxError> {
     if let Some(quoted) = text.strip_prefix('\'') {
         let (value, rest) = split_quoted(quoted, '\'')?;

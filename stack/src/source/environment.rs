@@ -39,7 +39,8 @@ pub fn resolve(
     services.entries()?.map(resolve).collect()
 }
 
-/// `environment` overrides `env_file`, and a name without a value takes that of the project's variable.
+/// `environment` overrides `env_file`, and a name without a value takes that of the project's
+/// variable.
 fn env(
     service: &Entry,
     variables: &Variables,
@@ -80,7 +81,8 @@ fn env(
     Ok(env)
 }
 
-/// A plain path is read as `docker stack deploy` reads it, which keeps quotes. The long form is read as a `.env` file.
+/// A plain path is read as `docker stack deploy` reads it, which keeps quotes. The long form is
+/// read as a `.env` file.
 fn read_env_file(
     file: &Entry,
     variables: &Variables,

@@ -12,7 +12,8 @@ use crate::{
 /// Maximum length of a chain of `extends`.
 const DEPTH_MAX: usize = 32;
 
-/// Resolves `extends` in all services of a tree. A base service may also be in `earlier`, the files merged so far.
+/// Resolves `extends` in all services of a tree. A base service may also be in `earlier`, the files
+/// merged so far.
 pub fn apply(tree: &mut Node, earlier: Option<&Node>, reader: &mut Reader) -> Result<(), Error> {
     let Some(services) = tree.get("services").and_then(Node::as_map) else { return Ok(()) };
     let extending = services.iter().filter(|(_, service)| service.get("extends").is_some());

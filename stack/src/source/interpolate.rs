@@ -1,4 +1,5 @@
-//! Variables in values: `$NAME`, `${NAME}`, and with operators `${NAME:-default}`, `${NAME:?message}`, `${NAME:+other}`.
+//! Variables in values: `$NAME`, `${NAME}`, and with operators `${NAME:-default}`,
+//! `${NAME:?message}`, `${NAME:+other}`.
 
 use indexmap::IndexSet;
 use skep_input::TEXT_BYTES_MAX;
@@ -40,7 +41,8 @@ pub enum InterpolationError {
     Budget(#[from] BudgetExceeded),
 }
 
-/// Substitutes the variables in a string. `$$` is a dollar sign, and so is a `$` that starts no variable.
+/// Substitutes the variables in a string. `$$` is a dollar sign, and so is a `$` that starts no
+/// variable.
 pub fn interpolate(
     text: &str,
     lookup: Lookup,

@@ -1,5 +1,5 @@
-//! Merges two trees by the rules of the Compose specification: mappings are merged by key, lists are concatenated, and
-//! a later scalar wins. Some fields have their own rules.
+//! Merges two trees by the rules of the Compose specification: mappings are merged by key, lists
+//! are concatenated, and a later scalar wins. Some fields have their own rules.
 
 use indexmap::map::Entry;
 

@@ -1,4 +1,5 @@
-//! Reads Compose files: interpolates variables, merges the files, and resolves `extends`, `include` and profiles.
+//! Reads Compose files: interpolates variables, merges the files, and resolves `extends`, `include`
+//! and profiles.
 
 mod dotenv;
 mod environment;

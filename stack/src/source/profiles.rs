@@ -11,8 +11,8 @@ use crate::{
 /// Activates all profiles.
 const ALL: &str = "*";
 
-/// Removes the services whose profiles are not active, and checks that nothing depends on them. Returns the active
-/// profiles that no service has.
+/// Removes the services whose profiles are not active, and checks that nothing depends on them.
+/// Returns the active profiles that no service has.
 pub fn apply(tree: &mut Node, active: &[String]) -> Result<Vec<String>, Error> {
     let mut unused: Vec<String> =
         active.iter().filter(|name| !name.is_empty() && *name != ALL).cloned().collect();

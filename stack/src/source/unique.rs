@@ -1,4 +1,5 @@
-//! Lists in which an entry replaces an earlier one with the same key, such as a port that two files publish.
+//! Lists in which an entry replaces an earlier one with the same key, such as a port that two files
+//! publish.
 
 use std::collections::HashMap;
 

@@ -1,7 +1,7 @@
 //! A YAML tree in which each node has its file and line.
 //!
-//! A scalar is kept as written, because its meaning depends on its field. So `22:22` is never a base-60 number, and
-//! `0440` is octal where a file mode is expected.
+//! A scalar is kept as written, because its meaning depends on its field. So `22:22` is never a
+//! base-60 number, and `0440` is octal where a file mode is expected.
 
 mod node;
 mod number;

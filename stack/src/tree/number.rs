@@ -2,8 +2,8 @@
 
 use super::timestamp;
 
-/// The string that Docker makes of an unquoted value: `1.10` becomes `1.1`, and `0755` becomes `493`. Values that YAML
-/// reads as strings are unchanged.
+/// The string that Docker makes of an unquoted value: `1.10` becomes `1.1`, and `0755` becomes
+/// `493`. Values that YAML reads as strings are unchanged.
 pub fn canonical(text: &str) -> String {
     match text {
         "true" | "True" | "TRUE" => return "true".into(),

@@ -1,13 +1,16 @@
-//! Rewrites the few spellings that are invalid YAML but that Docker's parser accepts. Line numbers do not change.
+//! Rewrites the few spellings that are invalid YAML but that Docker's parser accepts. Line numbers
+//! do not change.
 
 use granit_parser::{ErrorKind, ScanError};
 
 use super::parse::events;
 
-/// Each repair parses the text again, so the number of repairs times the length of the text is limited to this.
+/// Each repair parses the text again, so the number of repairs times the length of the text is
+/// limited to this.
 const PARSED_BYTES_MAX: usize = 16 << 20;
 
-/// Repairs a text for as long as its first syntax error is one that Docker tolerates. `None` if nothing was repaired.
+/// Repairs a text for as long as its first syntax error is one that Docker tolerates. `None` if
+/// nothing was repaired.
 pub fn repair(text: &str) -> Option<String> {
     let mut repaired: Option<String> = None;
     for _ in 0..PARSED_BYTES_MAX / text.len().max(1) {

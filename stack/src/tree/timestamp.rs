@@ -2,7 +2,8 @@
 
 use jiff::civil::{Date, Time};
 
-/// Formats a YAML timestamp as Go prints it: `2024-01-31 10:00:00 +0000 UTC`. `None` if the text is not a timestamp.
+/// Formats a YAML timestamp as Go prints it: `2024-01-31 10:00:00 +0000 UTC`. `None` if the text is
+/// not a timestamp.
 pub fn canonical(text: &str) -> Option<String> {
     let (date, rest) = text.split_at(text.find(['T', 't', ' ']).unwrap_or(text.len()));
     let date = parse_date(date)?;

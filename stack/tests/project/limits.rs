@@ -41,7 +41,8 @@ fn aliases_count_towards_the_nesting_limit() {
     assert_eq!(error, "compose.yaml:2: more than 64 levels of nesting");
 }
 
-/// Services that share an anchor and each have a network, a secret and a dependency. Every other one is inactive.
+/// Services that share an anchor and each have a network, a secret and a dependency. Every other
+/// one is inactive.
 fn large_project(services: usize) -> Files {
     let labels: String = (0..20).map(|number| format!("l{number}: v, ")).collect();
     let mut text = format!("x-a: &a {{image: a, labels: {{{labels}}}}}\nservices:\n");

@@ -1,5 +1,5 @@
-//! Fields that `docker stack deploy` refuses or ignores, and errors in values. What both do is compared with Docker itself in
-//! `ctl/tests/stack_files`.
+//! Fields that `docker stack deploy` refuses or ignores, and errors in values. What both do is
+//! compared with Docker itself in `ctl/tests/stack_files`.
 
 use skep_proto::swarmkit::{mount, secret_reference::Target, service_spec::Mode};
 use skep_stack::{Condition, Dependency};

@@ -13,8 +13,9 @@ use crate::fields::{Field, next_field};
 /// Number of an attachment's network field.
 const NETWORK: u32 = 1;
 
-/// Replaces networks by equal ones of the object's previous version, or else of another object that probably has the
-/// same ones. Attachments are in the order of the spec, so they are compared by position.
+/// Replaces networks by equal ones of the object's previous version, or else of another object that
+/// probably has the same ones. Attachments are in the order of the spec, so they are compared by
+/// position.
 pub(super) fn share<'a>(
     own: &mut [NetworkAttachment],
     old: Option<&'a [NetworkAttachment]>,
@@ -31,8 +32,8 @@ pub(super) fn share<'a>(
     }
 }
 
-/// Decodes an object's attachments. A network whose bytes equal one that [`share`] would find is reused without
-/// decoding.
+/// Decodes an object's attachments. A network whose bytes equal one that [`share`] would find is
+/// reused without decoding.
 pub(super) fn decode<'a>(
     encoded: &[&[u8]],
     old: Option<&'a [NetworkAttachment]>,
@@ -56,7 +57,8 @@ pub(super) fn decode<'a>(
     encoded.iter().enumerate().map(attachment).collect()
 }
 
-/// Splits an encoded attachment into the rest and the network. `None` if it does not have exactly one network.
+/// Splits an encoded attachment into the rest and the network. `None` if it does not have exactly
+/// one network.
 fn without_network(encoded: &[u8]) -> Result<Option<(NetworkAttachment, &[u8])>, DecodeError> {
     let (mut rest, mut found) = (encoded, None);
     loop {
@@ -74,7 +76,8 @@ fn without_network(encoded: &[u8]) -> Result<Option<(NetworkAttachment, &[u8])>,
     Ok(Some((attachment, network)))
 }
 
-/// Shares equal networks by position. Returns the number of remaining attachments after the first difference.
+/// Shares equal networks by position. Returns the number of remaining attachments after the first
+/// difference.
 fn common(own: &mut [NetworkAttachment], known: &[NetworkAttachment]) -> usize {
     let mut rest = own.len();
     for (own, known) in own.iter_mut().zip(known) {

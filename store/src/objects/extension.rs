@@ -1,5 +1,5 @@
-//! Extensions: resource kinds defined by users. They are immutable, and cannot be removed while resources of their kind
-//! exist.
+//! Extensions: resource kinds defined by users. They are immutable, and cannot be removed while
+//! resources of their kind exist.
 
 use skep_proto::swarmkit::Resource;
 

@@ -1,5 +1,5 @@
-//! Kinds that are found only by id, name and custom entries: network, cluster, secret, config. Also the common part of
-//! the other kinds' indexes.
+//! Kinds that are found only by id, name and custom entries: network, cluster, secret, config. Also
+//! the common part of the other kinds' indexes.
 
 use std::borrow::Cow;
 
@@ -14,7 +14,8 @@ use crate::{
     object::sealed::IndexSet,
 };
 
-/// The name from the object's annotations. Without annotations the name is empty, and is unique like any other.
+/// The name from the object's annotations. Without annotations the name is empty, and is unique
+/// like any other.
 pub(super) fn annotated(annotations: Option<&Annotations>) -> Option<Cow<'_, str>> {
     Some(Cow::Borrowed(annotations.map_or("", |a| &a.name)))
 }

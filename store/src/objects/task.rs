@@ -30,12 +30,13 @@ const ENDPOINT: u32 = 12;
 
 /// Indexes of tasks.
 ///
-/// Properties that the tasks of a service have in common, such as its name and secrets, are indexed once per service
-/// ([`GroupIndex`]). So creating or removing a task touches few indexes, and a state change touches none. There is no
-/// index by state: it changes constantly, and is only queried by people and by a new leader.
+/// Properties that the tasks of a service have in common, such as its name and secrets, are indexed
+/// once per service ([`GroupIndex`]). So creating or removing a task touches few indexes, and a
+/// state change touches none. There is no index by state: it changes constantly, and is only
+/// queried by people and by a new leader.
 ///
-/// A task's name consists of its service's name, its slot or node, and its id. Only the service name is indexed; the
-/// rest is tested on the task.
+/// A task's name consists of its service's name, its slot or node, and its id. Only the service
+/// name is indexed; the rest is tested on the task.
 #[derive(Clone, Default)]
 pub struct TaskIndexes {
     /// By service and slot; also used for queries by service.
@@ -76,7 +77,8 @@ fn service_name(task: &Task) -> &str {
     task.service_annotations.as_ref().map_or("", |a| &a.name)
 }
 
-/// The task's own name, or `service.slot.id`, with the node instead of the slot if there is no slot.
+/// The task's own name, or `service.slot.id`, with the node instead of the slot if there is no
+/// slot.
 fn name(task: &Task) -> Option<Cow<'_, str>> {
     Some(match own_name(task) {
         Some(name) => Cow::Borrowed(name),
@@ -236,7 +238,8 @@ struct EncodedTask<'a> {
 }
 
 impl<'a> EncodedTask<'a> {
-    /// `None` if the spec or endpoint occurs more than once, so that its parts would have to be merged.
+    /// `None` if the spec or endpoint occurs more than once, so that its parts would have to be
+    /// merged.
     fn decode(encoded: &'a [u8]) -> Result<Option<EncodedTask<'a>>, DecodeError> {
         let mut parts = EncodedTask {
             task: Task::default(),

@@ -1,5 +1,6 @@
-//! Random histories: whatever a leader does and whatever befalls it, a follower that sees only the committed bytes holds the same,
-//! every index agrees with a look at every object, watchers see every commit in order, and a restored snapshot is the store it was taken of.
+//! Random histories: whatever a leader does and whatever befalls it, a follower that sees only the
+//! committed bytes holds the same, every index agrees with a look at every object, watchers see
+//! every commit in order, and a restored snapshot is the store it was taken of.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -288,8 +289,8 @@ enum Step {
     Commit(u8),
     /// What is in flight is refused from there on; the group leads on in a new epoch.
     Refuse(u8),
-    /// Leadership goes to another manager, which has that many of what is in flight in its log, and writes this itself; and comes
-    /// back.
+    /// Leadership goes to another manager, which has that many of what is in flight in its log, and
+    /// writes this itself; and comes back.
     Depose(u8, Vec<Edit>),
     /// A follower gets a snapshot in place of entries.
     Snapshot,
@@ -623,7 +624,8 @@ proptest! {
         check_indexes(&group.leader.view());
         check_indexes(&group.follower.view());
 
-        // Everything that can still commit does; then nobody is left waiting, and nobody was told two things.
+        // Everything that can still commit does; then nobody is left waiting, and nobody was told
+        // two things.
         group.commit(usize::MAX);
         group.collect();
         prop_assert!(group.waiting.is_empty());

@@ -1,4 +1,5 @@
-//! What a stock Docker Engine wrote: its log entries and its snapshot mean the same here, and are written the same.
+//! What a stock Docker Engine wrote: its log entries and its snapshot mean the same here, and are
+//! written the same.
 
 use std::sync::LazyLock;
 
@@ -17,7 +18,8 @@ const THREE_MANAGERS: &str = include_str!("../fixtures/log-three-managers.jsonl"
 const ONE_MANAGER: &str = include_str!("../fixtures/log-one-manager.jsonl");
 const SNAPSHOT: &str = include_str!("../fixtures/snapshot.json");
 
-/// The message as its descriptor has it: fields that nobody knows are kept, and maps compare as maps.
+/// The message as its descriptor has it: fields that nobody knows are kept, and maps compare as
+/// maps.
 fn reflected(message: &str, bytes: &[u8]) -> DynamicMessage {
     static POOL: LazyLock<DescriptorPool> =
         LazyLock::new(|| DescriptorPool::decode(skep_proto::DESCRIPTOR_SET).unwrap());
@@ -63,7 +65,8 @@ fn assert_same_value(path: &str, recorded: &Value, ours: &Value) {
     }
 }
 
-/// The bytes say the same. They are the same but for maps, whose order in Go is random and whose empty values Go writes out.
+/// The bytes say the same. They are the same but for maps, whose order in Go is random and whose
+/// empty values Go writes out.
 fn assert_written_again(message: &str, recorded: &[u8], ours: &[u8]) {
     let recorded = reflected(message, recorded);
     assert_all_known(&recorded);
@@ -96,7 +99,8 @@ fn a_snapshot_is_written_again() {
     assert_eq!(store.snapshot().index(), 40);
     let ours = store.snapshot().encode(&membership);
     assert_written_again("Snapshot", &data, &ours);
-    // The order of the objects is the same too: prost writes the recorded message as we write the store.
+    // The order of the objects is the same too: prost writes the recorded message as we write the
+    // store.
     assert!(Snapshot::decode(&data[..]).unwrap().encode_to_vec() == ours);
 }
 
@@ -154,7 +158,8 @@ fn a_log_after_a_snapshot_gives_its_cluster() {
     );
 
     let view = store.view();
-    // The last change of the service was a rollback, to the spec it has now and from the one that is its previous.
+    // The last change of the service was a rollback, to the spec it has now and from the one that
+    // is its previous.
     let web = view.find_one::<Service>(By::Name("WEB".into())).unwrap();
     let id: ServiceId = web.id.parse().unwrap();
     let secret = view.find_one::<Secret>(By::Name("pw".into())).unwrap();

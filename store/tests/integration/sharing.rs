@@ -1,5 +1,5 @@
-//! The spec and the endpoint of a service and its tasks are in memory once, wherever they come from, and so are the networks of
-//! its tasks.
+//! The spec and the endpoint of a service and its tasks are in memory once, wherever they come
+//! from, and so are the networks of its tasks.
 
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -36,7 +36,8 @@ fn attachment(network: Network, address: &str) -> NetworkAttachment {
     NetworkAttachment { network: Some(network.into()), addresses, ..Default::default() }
 }
 
-/// A leader with a service of two tasks on two networks, of which one has changed its state, and its log.
+/// A leader with a service of two tasks on two networks, of which one has changed its state, and
+/// its log.
 fn leader() -> (Store, Vec<Bytes>) {
     let store = crate::common::store();
     let log = Script::lead(&store, 1);

@@ -1,7 +1,8 @@
 //! Calls to a service in this process whose messages are not encoded.
 //!
-//! Such a call is an HTTP request with the method's path and an empty body, so it passes the same layers as any other. The
-//! request message travels in its extensions, as a [`DirectCall`], and the response message in those of the response.
+//! Such a call is an HTTP request with the method's path and an empty body, so it passes the same
+//! layers as any other. The request message travels in its extensions, as a [`DirectCall`], and the
+//! response message in those of the response.
 
 use std::{pin::Pin, sync::Arc};
 
@@ -13,8 +14,8 @@ use super::Services;
 
 type ResponseFuture = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
 
-/// A handler with its request message. The innermost service takes it from the request's extensions, and runs it in place of
-/// the encoded call.
+/// A handler with its request message. The innermost service takes it from the request's
+/// extensions, and runs it in place of the encoded call.
 #[derive(Clone)]
 pub struct DirectCall(Arc<dyn Fn(Extensions) -> ResponseFuture + Send + Sync>);
 

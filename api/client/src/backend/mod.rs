@@ -81,7 +81,8 @@ impl Backend {
         }
     }
 
-    /// Sets the entrance of all calls, in place of an earlier one. Only services in this process see it.
+    /// Sets the entrance of all calls, in place of an earlier one. Only services in this process
+    /// see it.
     #[must_use]
     pub fn with_entrance(self, entrance: Entrance) -> Backend {
         self.with_extension(entrance)
@@ -101,8 +102,9 @@ impl Backend {
         Backend { services: BoxCloneSyncService::new(services), ..self }
     }
 
-    /// Reads objects from the Control service that `leading` returns, by a [`DirectCall`]. Clients poll for lists of
-    /// thousands of tasks, and most of the work would be to encode and decode them.
+    /// Reads objects from the Control service that `leading` returns, by a [`DirectCall`]. Clients
+    /// poll for lists of thousands of tasks, and most of the work would be to encode and decode
+    /// them.
     #[must_use]
     pub fn with_leading(
         self,

@@ -1,5 +1,5 @@
-//! Lists from the store of the manager in this process, a page at a time. Each page is a direct call of the list's method, so the
-//! layers authorize and filter it like any other.
+//! Lists from the store of the manager in this process, a page at a time. Each page is a direct
+//! call of the list's method, so the layers authorize and filter it like any other.
 
 use std::{sync::Arc, vec};
 
@@ -17,8 +17,8 @@ pub const PAGE_OBJECTS_MAX: usize = 200;
 /// A page also ends with the object that brings its data to this size.
 const PAGE_DATA_BYTES: usize = 1 << 20;
 
-/// The store of a manager. Each method finds what the Control service would list, and fails unless a leader confirms promptly that
-/// the store has every acknowledged write.
+/// The store of a manager. Each method finds what the Control service would list, and fails unless
+/// a leader confirms promptly that the store has every acknowledged write.
 #[tonic::async_trait]
 pub trait FindObjects: Send + Sync {
     async fn find_tasks(&self, request: ListTasksRequest) -> Result<Found<Task>, Status>;
@@ -123,7 +123,8 @@ pub struct FirstPage<T: Paged> {
 }
 
 impl Backend {
-    /// The first page of a list, and the others if there are any. `None` if only the leader can be asked.
+    /// The first page of a list, and the others if there are any. `None` if only the leader can be
+    /// asked.
     pub async fn pages<T: Paged>(
         &self,
         request: T::Request,
@@ -150,7 +151,8 @@ impl Backend {
 }
 
 impl<T: Paged> Pages<T> {
-    /// The next page, after other tasks of the runtime have had their turn. It is empty if the user may see none of it.
+    /// The next page, after other tasks of the runtime have had their turn. It is empty if the user
+    /// may see none of it.
     pub async fn next_page(&mut self) -> Result<Option<Vec<T>>, Status> {
         if self.rest.objects.len() == 0 {
             return Ok(None);

@@ -13,7 +13,8 @@ pub const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The store of the manager in this process.
 pub struct Replica {
-    /// Reads without asking the leader, so results may be stale. It is the same `Arc` as long as the manager runs.
+    /// Reads without asking the leader, so results may be stale. It is the same `Arc` as long as
+    /// the manager runs.
     pub control: Arc<dyn Control>,
     /// Finds objects that are up to date.
     pub objects: Arc<dyn FindObjects>,
@@ -42,7 +43,8 @@ impl Backend {
         self.clone().with_leading(move || replica().map(|replica| replica.control))
     }
 
-    /// Reads from the leader if it answers promptly. Otherwise reads from the local replica, and returns the reason too.
+    /// Reads from the leader if it answers promptly. Otherwise reads from the local replica, and
+    /// returns the reason too.
     pub async fn control_or_stale(&self) -> (Swarm, Option<Status>) {
         match self.check_leader().await {
             Ok(()) => (self.control(), None),

@@ -25,7 +25,8 @@ pub struct ObjectEvent {
     pub action: &'static str,
     pub id: String,
     pub attributes: BTreeMap<String, String>,
-    /// The time of the change. It is unknown for a removal, whose object carries the time of its last update.
+    /// The time of the change. It is unknown for a removal, whose object carries the time of its
+    /// last update.
     pub at: Option<Timestamp>,
 }
 

@@ -1,7 +1,7 @@
 //! Changes of the swarm, from the past and live, in one stream without a gap.
 //!
-//! The manager replays the changes that it still holds and continues with those that it commits; `window` selects those
-//! between two times.
+//! The manager replays the changes that it still holds and continues with those that it commits;
+//! `window` selects those between two times.
 
 mod event;
 mod records;
@@ -181,7 +181,8 @@ async fn watch(
     backend.watch().watch(request).await.map(tonic::Response::into_inner)
 }
 
-/// Opens the stream at the oldest of `versions` that can be resumed from, or at the present if there is none.
+/// Opens the stream at the oldest of `versions` that can be resumed from, or at the present if
+/// there is none.
 async fn watch_oldest(
     backend: &Backend,
     kinds: &[String],

@@ -1,5 +1,5 @@
-//! Events of Skep's own objects: the revisions of services, the runs of scheduled jobs, and the decisions of the autoscaler.
-//! Their ID is that of the service.
+//! Events of Skep's own objects: the revisions of services, the runs of scheduled jobs, and the
+//! decisions of the autoscaler. Their ID is that of the service.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
 //! Selects the changes between two times. Pure.
 //!
-//! A stream that begins in the past replays changes from before the first too, and does not say when an object was removed. A
-//! removal happened between the changes around it, so it is held back until the next one comes.
+//! A stream that begins in the past replays changes from before the first too, and does not say
+//! when an object was removed. A removal happened between the changes around it, so it is held back
+//! until the next one comes.
 
 use skep_proto::prost_types::Timestamp;
 
@@ -45,7 +46,8 @@ impl Window {
         self.is_over
     }
 
-    /// Takes the next change of the stream, and returns the changes that are now known to be in the window.
+    /// Takes the next change of the stream, and returns the changes that are now known to be in the
+    /// window.
     pub fn next(&mut self, mut event: ObjectEvent, now: Timestamp) -> Vec<ObjectEvent> {
         if self.is_over {
             return Vec::new();

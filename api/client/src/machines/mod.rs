@@ -1,7 +1,8 @@
 //! One node per machine: presents a `skepd` and its paired Docker Engine as a single node.
 //!
-//! The Control service has both nodes, as stock managers and a takeover need them. Clients combine them here, so it makes no
-//! difference which manager leads. `view` has the rules; `read` and `write` apply them to the calls about nodes.
+//! The Control service has both nodes, as stock managers and a takeover need them. Clients combine
+//! them here, so it makes no difference which manager leads. `view` has the rules; `read` and
+//! `write` apply them to the calls about nodes.
 
 mod read;
 mod view;

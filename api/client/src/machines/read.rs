@@ -13,7 +13,8 @@ use super::{
     view::{is_one_node, present, present_all},
 };
 
-/// Up to this many partners that a filter has excluded are requested by ID. For more, all nodes are listed.
+/// Up to this many partners that a filter has excluded are requested by ID. For more, all nodes are
+/// listed.
 const PARTNER_IDS_MAX: usize = 32;
 
 /// The stored nodes of a machine.
@@ -46,11 +47,13 @@ pub async fn get(api: &mut impl StoredNodes, id: &str) -> Result<Option<Node>, S
     Ok(present(node, daemon.as_ref()))
 }
 
-/// The machines that pass the filters. The ID and the name of either node match; labels are those of the engine's node.
+/// The machines that pass the filters. The ID and the name of either node match; labels are those
+/// of the engine's node.
 pub async fn list(api: &mut impl StoredNodes, mut filters: Filters) -> Result<Vec<Node>, Status> {
     let roles = std::mem::take(&mut filters.roles);
     let by_labels = !(filters.labels.is_empty() && filters.node_labels.is_empty());
-    // With other filters, one node of a pair could have the role while only the other one passes those.
+    // With other filters, one node of a pair could have the role while only the other one passes
+    // those.
     if filters == Filters::default() {
         filters.roles.clone_from(&roles);
     }

@@ -9,15 +9,16 @@ use skep_proto::{
     swarmkit::{Node, NodeRole},
 };
 
-/// Whether clients see the two as one node. An engine that is a manager itself, as during a takeover, has its own vote in the
-/// raft group, so both are shown.
+/// Whether clients see the two as one node. An engine that is a manager itself, as during a
+/// takeover, has its own vote in the raft group, so both are shown.
 pub(super) fn is_one_node(daemon: &Node, engine: &Node) -> bool {
     is_pair(daemon, engine)
         && engine.role() == NodeRole::Worker
         && engine.spec.as_ref().is_some_and(|spec| spec.desired_role() == NodeRole::Worker)
 }
 
-/// The ID under which clients see a stored node. `partner` is the node that it names as the other half of its pair.
+/// The ID under which clients see a stored node. `partner` is the node that it names as the other
+/// half of its pair.
 pub fn machine_id<'a>(node: &'a Node, partner: Option<&'a Node>) -> &'a str {
     &partner.filter(|engine| is_one_node(node, engine)).unwrap_or(node).id
 }
@@ -27,7 +28,8 @@ pub fn own_id(status: &GetStatusResponse) -> &str {
     if status.engine_node_id.is_empty() { &status.node_id } else { &status.engine_node_id }
 }
 
-/// What clients see of a stored node: nothing of a paired daemon, and its engine with the daemon's role.
+/// What clients see of a stored node: nothing of a paired daemon, and its engine with the daemon's
+/// role.
 pub fn present(mut node: Node, partner: Option<&Node>) -> Option<Node> {
     if machine_id(&node, partner) != node.id {
         return None;

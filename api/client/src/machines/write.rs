@@ -27,7 +27,8 @@ pub async fn update(api: &mut impl StoredNodes, request: UpdateNodeRequest) -> R
             if request.node_version != version(&node) {
                 return Err(Status::unknown(OUT_OF_SEQUENCE));
             }
-            // The role comes first, because it may be refused. The leader then changes the engine's labels and version.
+            // The role comes first, because it may be refused. The leader then changes the engine's
+            // labels and version.
             modify_stored(api, &daemon.id, |own| own.desired_role = role).await?;
             if node.spec.is_some_and(|old| has_same_settings(&old, &spec)) {
                 return Ok(());
@@ -67,8 +68,8 @@ fn version(node: &Node) -> Option<Version> {
     node.meta.and_then(|meta| meta.version)
 }
 
-/// Removes both nodes of a machine. If the operator's name for it, `given`, is the daemon's ID, the engine stays: that is how
-/// a lost manager is removed from a machine whose containers still run.
+/// Removes both nodes of a machine. If the operator's name for it, `given`, is the daemon's ID, the
+/// engine stays: that is how a lost manager is removed from a machine whose containers still run.
 pub async fn remove(
     api: &mut impl StoredNodes,
     id: &str,
@@ -82,7 +83,8 @@ pub async fn remove(
         if daemon.id.starts_with(given) && !node.id.starts_with(given) && !is_hostname {
             return api.remove_stored(request(&daemon, force)).await;
         }
-        // The leader refuses to remove a manager, and a ready node without force. Neither may leave half of the pair.
+        // The leader refuses to remove a manager, and a ready node without force. Neither may leave
+        // half of the pair.
         let is_ready = node.status.as_ref().is_some_and(|status| status.state() == State::Ready);
         let is_manager = daemon.manager_status.is_some()
             && daemon.spec.as_ref().is_some_and(|spec| spec.desired_role() == NodeRole::Manager);

@@ -57,7 +57,8 @@ impl Cluster {
     }
 }
 
-/// A channel by this node to a manager that it does not verify, so that the manager's own check is what is tested.
+/// A channel by this node to a manager that it does not verify, so that the manager's own check is
+/// what is tested.
 pub fn channel(node: &SecurityConfig, addr: &str) -> Channel {
     connect::Dial::new(node.client_config(), PeerName::Manager)
         .connect_lazy(addr)

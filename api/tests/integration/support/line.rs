@@ -1,5 +1,5 @@
-//! The line between two managers, as a test wants it: slow, closed, or silent, which is what a frozen manager and a network that
-//! was cut look like from the other end.
+//! The line between two managers, as a test wants it: slow, closed, or silent, which is what a
+//! frozen manager and a network that was cut look like from the other end.
 
 use std::time::Duration;
 
@@ -52,7 +52,8 @@ impl Line {
         self.state.send_modify(|state| state.silent = true);
     }
 
-    /// All connections are closed, and new ones at once, as if the process at the other end had died.
+    /// All connections are closed, and new ones at once, as if the process at the other end had
+    /// died.
     pub fn cut(&self) {
         self.state.send_modify(|state| state.cut = true);
     }

@@ -1,5 +1,5 @@
-//! A manager as far as the gateway knows it: both listeners on this machine, a leader that the test names, and the list of
-//! removed nodes.
+//! A manager as far as the gateway knows it: both listeners on this machine, a leader that the test
+//! names, and the list of removed nodes.
 
 use std::{
     collections::BTreeSet,

@@ -1,5 +1,6 @@
-//! Fakes for everything around the gateway: clusters with certificates, managers on loopback, a service that does what
-//! the request says, callers that see every header and frame, and raft nodes that only take notes.
+//! Fakes for everything around the gateway: clusters with certificates, managers on loopback, a
+//! service that does what the request says, callers that see every header and frame, and raft nodes
+//! that only take notes.
 
 pub mod caller;
 pub mod cluster;

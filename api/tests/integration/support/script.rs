@@ -8,7 +8,8 @@
 //! - `break`: answers with headers, and then resets the stream;
 //! - `deposed`: the first time, that nothing was written because it does not lead; then `OK`.
 //!
-//! The answer's headers say who the gateway says is calling, and `x-seen` every header that came, one a value.
+//! The answer's headers say who the gateway says is calling, and `x-seen` every header that came,
+//! one a value.
 
 use std::{
     convert::Infallible,

@@ -61,7 +61,8 @@ pub fn credentials_from(root: &RootCa, identity: Identity, clock: &Clock) -> Cre
     Credentials::new(chain, key).unwrap()
 }
 
-/// The old root, signing with `next`'s key and the cross-signed certificate: a rotation in progress.
+/// The old root, signing with `next`'s key and the cross-signed certificate: a rotation in
+/// progress.
 pub fn rotating(old: &RootCa, next: &RootCa, clock: &Clock) -> RootCa {
     let cross = old.signer().unwrap().cross_sign(&next.certificates()[0]).unwrap();
     let signer = next.signer().unwrap();

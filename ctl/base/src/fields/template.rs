@@ -1,4 +1,5 @@
-//! The part of Go's templates that operators use: fields by path, `if`, `range`, `with`, variables, and a few functions.
+//! The part of Go's templates that operators use: fields by path, `if`, `range`, `with`, variables,
+//! and a few functions.
 
 use serde_json::{Value, json};
 use skep_template::Keyword;
@@ -15,7 +16,8 @@ pub struct Template(Vec<Piece>);
 
 impl Eq for Template {}
 
-/// What expressions can name: the object that is filled in, the value that `.` stands for, and variables.
+/// What expressions can name: the object that is filled in, the value that `.` stands for, and
+/// variables.
 #[derive(Clone)]
 struct Scope<'v> {
     root: &'v Value,
@@ -24,7 +26,8 @@ struct Scope<'v> {
 }
 
 impl Template {
-    /// Parses `{{.Field}}` text; `\t` and `\n` stand for tab and line end, as a shell passes them on.
+    /// Parses `{{.Field}}` text; `\t` and `\n` stand for tab and line end, as a shell passes them
+    /// on.
     pub fn parse(text: &str) -> Result<Template, FieldsError> {
         parse::pieces(text).map(Template)
     }
@@ -175,7 +178,8 @@ fn holds(value: &Value) -> bool {
     }
 }
 
-/// What a `range` goes through, each with its index or key. Maps go in the order of their keys, as in Go.
+/// What a `range` goes through, each with its index or key. Maps go in the order of their keys, as
+/// in Go.
 fn items(value: Value) -> Result<Vec<(Value, Value)>, FieldsError> {
     match value {
         Value::Null => Ok(Vec::new()),

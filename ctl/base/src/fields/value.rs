@@ -4,11 +4,12 @@ use serde_json::Value;
 
 use super::error::FieldsError;
 
-/// Fields that an object has only when there is something to say: they are empty elsewhere, and no mistake.
+/// Fields that an object has only when there is something to say: they are empty elsewhere, and no
+/// mistake.
 const SOMETIMES: &[&str] = &["Created", "CreatedAt", "ManagerStatus", "PreviousSpec", "UpdatedAt"];
 
-/// The value at `path`. Upper and lower case are alike; a part that is absent inside the object gives null,
-/// since what is empty is left out, but the first part must be known.
+/// The value at `path`. Upper and lower case are alike; a part that is absent inside the object
+/// gives null, since what is empty is left out, but the first part must be known.
 pub fn look_up<'v>(object: &'v Value, path: &[String]) -> Result<&'v Value, FieldsError> {
     let mut value = object;
     for (depth, name) in path.iter().enumerate() {

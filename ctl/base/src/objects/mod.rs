@@ -1,5 +1,5 @@
-//! What nodes, services, secrets, configs and networks have in common at the control interface: get, list with
-//! filters, and remove. One trait, so that lookup and removal are implemented once.
+//! What nodes, services, secrets, configs and networks have in common at the control interface:
+//! get, list with filters, and remove. One trait, so that lookup and removal are implemented once.
 
 mod nodes;
 
@@ -10,7 +10,8 @@ use tonic::Status;
 
 use crate::connect::Connection;
 
-/// Which objects of a kind a listing asks for. Values of one field are alternatives; fields narrow each other down.
+/// Which objects of a kind a listing asks for. Values of one field are alternatives; fields narrow
+/// each other down.
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
     /// Whole names; of nodes, host names.

@@ -1,7 +1,7 @@
 //! A swarm that is reached over the network, as a user.
 //!
-//! `dial` connects to any of its managers, `contexts` remembers swarms, `login` adds one, and `commands` has `skep context`,
-//! `logout` and `whoami`.
+//! `dial` connects to any of its managers, `contexts` remembers swarms, `login` adds one, and
+//! `commands` has `skep context`, `logout` and `whoami`.
 
 pub mod commands;
 pub(crate) mod contexts;

@@ -112,7 +112,8 @@ pub async fn inspect_with_pretty<S: Shown>(
     all_done(failures)
 }
 
-/// Removes the named objects, and prints each name when it is done. One that fails does not keep the others.
+/// Removes the named objects, and prints each name when it is done. One that fails does not keep
+/// the others.
 pub async fn remove<S: Stored>(
     names: &[String],
     force: bool,

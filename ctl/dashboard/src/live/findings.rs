@@ -16,7 +16,8 @@ use super::{
 
 /// How often it is checked whether a browser has connected.
 const IDLE_INTERVAL: Duration = Duration::from_millis(200);
-/// A diagnosis reads all tasks and writes to the managers' disks. The delay after it is this many times its duration …
+/// A diagnosis reads all tasks and writes to the managers' disks. The delay after it is this many
+/// times its duration …
 const DELAY_FACTOR: u32 = 20;
 /// … within these bounds.
 const DELAY_MIN: Duration = Duration::from_secs(3);

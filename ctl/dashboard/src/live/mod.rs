@@ -1,5 +1,6 @@
-//! What browsers know of the swarm: `tables` has it, `rows` makes it of objects, `follow`, `poll` and `timeline` keep it up to
-//! date, `history` has the last changes. Any number of browsers cost the daemon the same as one.
+//! What browsers know of the swarm: `tables` has it, `rows` makes it of objects, `follow`, `poll`
+//! and `timeline` keep it up to date, `history` has the last changes. Any number of browsers cost
+//! the daemon the same as one.
 
 mod deployment;
 mod findings;
@@ -31,9 +32,11 @@ use self::{
     tables::{Kind, Tables},
 };
 
-/// Changes are gathered for this long before they are sent, so that a commit with its consequences is one batch.
+/// Changes are gathered for this long before they are sent, so that a commit with its consequences
+/// is one batch.
 const GATHER_DELAY: Duration = Duration::from_millis(20);
-/// Minimum time between two batches: faster updates are not noticeable, and a browser can draw in between.
+/// Minimum time between two batches: faster updates are not noticeable, and a browser can draw in
+/// between.
 const BATCH_INTERVAL: Duration = Duration::from_millis(80);
 /// A browser gets a message at least this often, so that it can detect a broken connection.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -141,7 +144,8 @@ struct Browser {
     live: Live,
     published: watch::Receiver<()>,
     position: Option<Position>,
-    /// The time until the next keepalive. A browser that reconnects and has missed nothing gets one at once.
+    /// The time until the next keepalive. A browser that reconnects and has missed nothing gets one
+    /// at once.
     silence: Duration,
 }
 

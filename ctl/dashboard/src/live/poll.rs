@@ -1,5 +1,5 @@
-//! Polls the daemon for what the store does not have: its own state, the raft group, and addresses in use.
-//! Also takes the samples for plots.
+//! Polls the daemon for what the store does not have: its own state, the raft group, and addresses
+//! in use. Also takes the samples for plots.
 
 use std::time::{Duration, SystemTime};
 
@@ -26,7 +26,8 @@ use super::{
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The daemon is on this machine and answers from memory, so 3 s is enough.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// The leader looks at all tasks to count addresses. The delay until the next poll is this many times the duration of the last …
+/// The leader looks at all tasks to count addresses. The delay until the next poll is this many
+/// times the duration of the last …
 const USAGE_DELAY_FACTOR: u32 = 1_000;
 /// … but at least this long …
 const USAGE_DELAY_MIN: Duration = Duration::from_secs(5);
@@ -59,8 +60,8 @@ pub async fn run(live: Live, channel: Channel) {
     }
 }
 
-/// Polls what only the leader knows: the state of the managers, and which addresses are in use. Without a leader this takes long, and
-/// nothing else may wait for it.
+/// Polls what only the leader knows: the state of the managers, and which addresses are in use.
+/// Without a leader this takes long, and nothing else may wait for it.
 pub async fn ask_leader(live: Live, backend: Backend) {
     let mut ticks = interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -249,7 +250,8 @@ struct Counters {
 
 impl Sampler {
     fn take(&mut self, live: &Live, raft: &GetRaftStatusResponse) {
-        /// Time; tasks that wait, start and run; restarts, writes a second, and elections since the last one.
+        /// Time; tasks that wait, start and run; restarts, writes a second, and elections since the
+        /// last one.
         type Row = (i64, [u64; 3], u64, f64, u64);
         let (phases, restarts, is_current) =
             live.change(|tables| (tables.phases(), tables.restarts.count(), tables.is_current));

@@ -172,7 +172,8 @@ pub fn service(service: &Service) -> impl Serialize + '_ {
         #[serde(flatten)]
         head: Head<'s>,
         mode: &'static str,
-        /// Tasks that should run; of a job those that should complete; `null` where it follows from the nodes.
+        /// Tasks that should run; of a job those that should complete; `null` where it follows from
+        /// the nodes.
         replicas: Option<u64>,
         image: &'s str,
         /// Version of the spec; tasks have it too.

@@ -1,5 +1,5 @@
-//! What happened to the objects of the swarm, beginning an hour before the dashboard started. Failures of tasks come
-//! from `follow`.
+//! What happened to the objects of the swarm, beginning an hour before the dashboard started.
+//! Failures of tasks come from `follow`.
 
 use std::{
     collections::BTreeMap,

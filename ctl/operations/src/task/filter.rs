@@ -1,4 +1,5 @@
-//! `--filter` of the listings of tasks. Values of one key are alternatives; keys narrow each other down.
+//! `--filter` of the listings of tasks. Values of one key are alternatives; keys narrow each other
+//! down.
 
 use skep_ctl_base::{
     connect::Connection,

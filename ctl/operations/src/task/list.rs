@@ -40,8 +40,8 @@ const ERROR_CHARS_MAX: usize = 60;
 /// Options of every command that lists tasks.
 #[derive(Debug, clap::Args)]
 pub struct Listing {
-    /// Filter: id=PREFIX, name=PREFIX, node=NODE, service=SERVICE, desired-state=running|ready|complete|shutdown|remove or
-    /// state=STATE
+    /// Filter: id=PREFIX, name=PREFIX, node=NODE, service=SERVICE,
+    /// desired-state=running|ready|complete|shutdown|remove or state=STATE
     #[arg(short, long, value_name = "KEY=VALUE")]
     pub filter: Vec<String>,
     /// Show IDs of services and nodes instead of names

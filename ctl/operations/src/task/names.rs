@@ -52,7 +52,8 @@ mod tests {
             name(&Task { service_id, node_id, slot, ..Task::default() }, &Names::default())
         };
         assert_eq!(name(2, "n1"), "job.2");
-        // The slots of a replicated job begin with 0, which is no slot to whoever lists tasks: Docker's names too.
+        // The slots of a replicated job begin with 0, which is no slot to whoever lists tasks:
+        // Docker's names too.
         assert_eq!(name(0, "n1"), "job.n1");
         assert_eq!(name(0, ""), "job");
     }

@@ -1,4 +1,5 @@
-//! A row of a long listing. Its cells share one allocation, because 100,000 rows of separate strings are slow to read and free.
+//! A row of a long listing. Its cells share one allocation, because 100,000 rows of separate
+//! strings are slow to read and free.
 
 pub struct Row<const CELLS: usize> {
     text: String,

@@ -150,7 +150,8 @@ impl ServiceWatcher {
         }
     }
 
-    /// Asks the managers, which alone know what nodes a service is for, how many tasks there should be.
+    /// Asks the managers, which alone know what nodes a service is for, how many tasks there should
+    /// be.
     async fn count(&mut self) -> Result<(), Status> {
         let services = vec![self.service_id.clone()];
         let request = self.connection.request(ListServiceStatusesRequest { services });
@@ -190,7 +191,8 @@ impl ServiceWatcher {
     }
 }
 
-/// What is watched to follow a service: its own changes, those of its tasks, and those of the nodes.
+/// What is watched to follow a service: its own changes, those of its tasks, and those of the
+/// nodes.
 fn entries(id: &str) -> Vec<WatchEntry> {
     let entry = |kind: &str, by: Option<By>| WatchEntry {
         kind: kind.into(),
@@ -226,8 +228,8 @@ impl ServiceState {
     }
 }
 
-/// Takes a change of one object over. The manager that serves the watch may lag behind the leader, which was read from: what
-/// is older than what is known is left out.
+/// Takes a change of one object over. The manager that serves the watch may lag behind the leader,
+/// which was read from: what is older than what is known is left out.
 fn take_over<T>(
     known: &mut HashMap<String, T>,
     id: String,

@@ -1,7 +1,7 @@
 //! Waits until a service has converged, with progress output on standard error.
 //!
-//! `follow` watches the service, its tasks and the nodes, `skep_deployer::convergence` assesses their state, and `display` shows
-//! the result.
+//! `follow` watches the service, its tasks and the nodes, `skep_deployer::convergence` assesses
+//! their state, and `display` shows the result.
 
 mod display;
 mod follow;

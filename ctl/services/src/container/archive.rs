@@ -11,7 +11,8 @@ use std::{
 use skep_ctl_base::errors::one_line;
 use tar::EntryType;
 
-/// Writes an archive of `source`, which is called `name` in it. Links stay links, and sockets are left out.
+/// Writes an archive of `source`, which is called `name` in it. Links stay links, and sockets are
+/// left out.
 pub fn pack(source: &Path, name: &Path, archive: impl Write) -> io::Result<()> {
     let mut builder = tar::Builder::new(archive);
     builder.follow_symlinks(false);
@@ -35,10 +36,12 @@ fn append(builder: &mut tar::Builder<impl Write>, path: &Path, name: &Path) -> i
     Ok(())
 }
 
-/// Makes the entry `root` of an archive the file or folder `target`; without a root, the whole archive.
+/// Makes the entry `root` of an archive the file or folder `target`; without a root, the whole
+/// archive.
 ///
-/// The archive is unpacked into a new, empty folder, which no entry can leave. Only when it is complete is the root moved into
-/// place, and no link is followed for that. So an archive reaches nothing beside the target, and a broken one changes nothing.
+/// The archive is unpacked into a new, empty folder, which no entry can leave. Only when it is
+/// complete is the root moved into place, and no link is followed for that. So an archive reaches
+/// nothing beside the target, and a broken one changes nothing.
 pub fn unpack(mut archive: impl Read, root: Option<&OsStr>, target: &Path) -> io::Result<()> {
     let is_folder = |path: &Path| fs::symlink_metadata(path).is_ok_and(|found| found.is_dir());
     let parent =

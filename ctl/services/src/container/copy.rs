@@ -44,8 +44,8 @@ const MODE_FOLDER: u64 = 1 << 31;
 
 /// Copy files or folders between this machine and the container of a task
 ///
-/// A source that ends with /. stands for the contents of a folder. In place of the local path, - is a tar archive on standard
-/// input or output.
+/// A source that ends with /. stands for the contents of a folder. In place of the local path, - is
+/// a tar archive on standard input or output.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep cp shop_db:/backups/today.sql .
@@ -67,7 +67,8 @@ struct ResolvedPath {
     is_folder: Option<bool>,
 }
 
-/// The task and the path, if the text names a container. A local path with a colon begins with `/` or `.`.
+/// The task and the path, if the text names a container. A local path with a colon begins with `/`
+/// or `.`.
 fn in_container(text: &str) -> Option<(&str, &str)> {
     text.split_once(':')
         .filter(|(task, _)| !task.is_empty() && !task.starts_with('.') && !task.contains('/'))

@@ -1,4 +1,5 @@
-//! The output of a command without a terminal: the engine sends both streams in one, each piece behind a header.
+//! The output of a command without a terminal: the engine sends both streams in one, each piece
+//! behind a header.
 
 use bytes::{Buf as _, Bytes};
 use skep_ctl_base::console::Stream;
@@ -36,7 +37,8 @@ impl Demux {
     }
 }
 
-/// Collects one stream into whole lines with a prefix, so that the lines of several tasks do not mix.
+/// Collects one stream into whole lines with a prefix, so that the lines of several tasks do not
+/// mix.
 pub struct Prefixed<'p> {
     prefix: &'p str,
     line: Vec<u8>,

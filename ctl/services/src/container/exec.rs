@@ -37,7 +37,8 @@ use super::{
 
 /// Tasks in which `--all` runs the command at the same time.
 const PARALLEL_MAX: usize = 64;
-/// How long after the end of the output the engine may take to know the exit code, and how often it is asked.
+/// How long after the end of the output the engine may take to know the exit code, and how often it
+/// is asked.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The engine always has keys that detach. Its default would hold back Ctrl-P, which shells need.
@@ -249,7 +250,8 @@ impl<'c> Command<'c> {
         Ok(())
     }
 
-    /// Passes each size of the terminal on. Returns at SIGTERM with its exit code, so that the terminal is restored.
+    /// Passes each size of the terminal on. Returns at SIGTERM with its exit code, so that the
+    /// terminal is restored.
     async fn follow_terminal(&self) -> io::Result<u8> {
         let (mut resized, mut terminated) =
             (signal(SignalKind::window_change())?, signal(SignalKind::terminate())?);

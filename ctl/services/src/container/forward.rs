@@ -14,7 +14,8 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::{Chosen, broken, described, find};
 
-/// Connections at the same time. A manager takes 256 calls on the connection of a remote user, and each needs a lookup too.
+/// Connections at the same time. A manager takes 256 calls on the connection of a remote user, and
+/// each needs a lookup too.
 const CONNECTIONS_MAX: usize = 200;
 /// Delay after a failed accept, to avoid a busy loop when descriptors run out.
 const ACCEPT_DELAY: Duration = Duration::from_millis(100);
@@ -33,7 +34,8 @@ pub struct PortForward {
     /// SERVICE, SERVICE.SLOT, SERVICE.NODE or TASK
     #[arg(value_name = "SERVICE[.SLOT]|TASK", add = NameArg::SERVICE_OR_TASK)]
     subject: String,
-    /// Local port and port in the container; one number for both, or no local one for any that is free
+    /// Local port and port in the container; one number for both, or no local one for any that is
+    /// free
     #[arg(required = true, value_name = "LOCAL:REMOTE", value_parser = ports)]
     ports: Vec<PortPair>,
 }
@@ -59,7 +61,8 @@ impl PortForward {
     /// Forwards until it is interrupted.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
         let container = find(&session.connection, &self.subject).await?.container;
-        // This needs the same permission and the same path as a connection, and the task sees nothing of it.
+        // This needs the same permission and the same path as a connection, and the task sees
+        // nothing of it.
         let probe = ContainerCall {
             query: "path=/".into(),
             ..ContainerCall::new(&container.task_id, Operation::StatPath)

@@ -1,4 +1,5 @@
-//! The commands that reach into the container of a task: `skep exec`, `skep cp` and `skep port-forward`.
+//! The commands that reach into the container of a task: `skep exec`, `skep cp` and
+//! `skep port-forward`.
 
 mod archive;
 mod copy;
@@ -19,7 +20,8 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
 };
 
-/// The containers that `SERVICE`, `SERVICE.SLOT`, `SERVICE.NODE` or `TASK` means; at least one, and running ones first.
+/// The containers that `SERVICE`, `SERVICE.SLOT`, `SERVICE.NODE` or `TASK` means; at least one, and
+/// running ones first.
 async fn find_all(connection: &Connection, given: &str) -> Result<Vec<TaskContainer>, Failure> {
     let request = connection
         .request(ListContainersRequest { subject: Some(Subject::Task(given.to_owned())) });
@@ -57,7 +59,8 @@ fn described(container: &TaskContainer) -> String {
     one_line(&format!("{} on {}", container.name, container.hostname))
 }
 
-/// The failure of a call that may break at any time. The advice for requests with a deadline does not apply to it.
+/// The failure of a call that may break at any time. The advice for requests with a deadline does
+/// not apply to it.
 fn broken(doing: String, status: Status) -> Failure {
     match std::error::Error::source(&status) {
         Some(_) => {

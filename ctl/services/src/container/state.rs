@@ -1,4 +1,5 @@
-//! What only a task's container can tell about its trouble: OOM kills, and the output of a failing health check.
+//! What only a task's container can tell about its trouble: OOM kills, and the output of a failing
+//! health check.
 
 use std::time::Duration;
 
@@ -20,8 +21,8 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// The end of a health check's output that is shown.
 const OUTPUT_CHARS_MAX: usize = 300;
 
-/// Adds hints from the container of each task, and from that of the last failed task in its slot. A node without skepd
-/// adds nothing.
+/// Adds hints from the container of each task, and from that of the last failed task in its slot. A
+/// node without skepd adds nothing.
 pub async fn add_hints(
     connection: &Connection,
     service_id: &str,

@@ -1,4 +1,5 @@
-//! Connects the standard streams to a call. Threads do that, because a stream that blocks must not stop the connection.
+//! Connects the standard streams to a call. Threads do that, because a stream that blocks must not
+//! stop the connection.
 
 use std::{
     fs::File,

@@ -35,7 +35,8 @@ pub struct Abort {
 }
 
 impl Promote {
-    /// Prints the service as it was named, and waits until the next step holds or the update is complete.
+    /// Prints the service as it was named, and waits until the next step holds or the update is
+    /// complete.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let service: Service = resolve(&session.connection, &self.service).await?;
         promote(

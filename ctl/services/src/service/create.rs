@@ -95,7 +95,8 @@ impl Create {
         task.placement.get_or_insert_default();
         let container = container_of(task)?;
         container.image.clone_from(&self.image);
-        // Docker's word: what follows the image are arguments; the command is the image's, or --entrypoint.
+        // Docker's word: what follows the image are arguments; the command is the image's, or
+        // --entrypoint.
         container.args.clone_from(&self.command);
         self.registry.apply(container)?;
         Ok(spec)

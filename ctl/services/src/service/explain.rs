@@ -105,7 +105,8 @@ fn name(service: &str, task: &TaskExplanation) -> String {
     }
 }
 
-/// What is said of one task. What would help it stands with the nodes' answers, when those are shown.
+/// What is said of one task. What would help it stands with the nodes' answers, when those are
+/// shown.
 fn task_lines(
     service: &str,
     task: &TaskExplanation,

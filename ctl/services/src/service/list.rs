@@ -23,7 +23,8 @@ use skep_shapes as shapes;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  skep service ls --filter mode=global --format name,image")]
 pub struct List {
-    /// Filter: id=PREFIX, name=PREFIX, label=KEY[=VALUE] or mode=replicated|global|replicated-job|global-job
+    /// Filter: id=PREFIX, name=PREFIX, label=KEY[=VALUE] or
+    /// mode=replicated|global|replicated-job|global-job
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     /// Do not truncate IDs and images
@@ -101,7 +102,8 @@ impl List {
 }
 
 impl Tasks {
-    /// Prints a row for each task of the services. One that does not exist does not keep the others.
+    /// Prints a row for each task of the services. One that does not exist does not keep the
+    /// others.
     pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
         let mut filters = Filters::default();
         let mut failures = Vec::new();

@@ -1,8 +1,10 @@
-//! Parsers of option values: comma-separated fields as in CSV, booleans, and command lines with quotes.
+//! Parsers of option values: comma-separated fields as in CSV, booleans, and command lines with
+//! quotes.
 
 use skep_input::InvalidValue;
 
-/// The comma-separated fields of one line of CSV: a field in double quotes may hold commas, and `""` there is a quote.
+/// The comma-separated fields of one line of CSV: a field in double quotes may hold commas, and
+/// `""` there is a quote.
 fn csv_fields(text: &str) -> Result<Vec<String>, InvalidValue> {
     let misplaced = "quote the whole field: \"KEY=VALUE,…\"";
     let mut fields = Vec::new();
@@ -35,7 +37,8 @@ fn csv_fields(text: &str) -> Result<Vec<String>, InvalidValue> {
     }
 }
 
-/// A field of a text such as `type=bind,readonly`: its key in lower case, and its value if it has one.
+/// A field of a text such as `type=bind,readonly`: its key in lower case, and its value if it has
+/// one.
 pub struct Field {
     pub key: String,
     value: Option<String>,
@@ -64,7 +67,8 @@ impl Field {
     }
 }
 
-/// The fields of a text in the long form of an option. White space around keys, and their case, mean nothing.
+/// The fields of a text in the long form of an option. White space around keys, and their case,
+/// mean nothing.
 pub fn key_values(text: &str) -> Result<Vec<Field>, InvalidValue> {
     let field = |field: String| {
         let (key, value) = match field.split_once('=') {
@@ -93,8 +97,8 @@ pub fn command_words(text: &str) -> Result<Vec<String>, InvalidValue> {
     }
 }
 
-/// A command line cut into its words, as a shell does: quotes group, a backslash takes what follows as it is. Nothing is
-/// expanded.
+/// A command line cut into its words, as a shell does: quotes group, a backslash takes what follows
+/// as it is. Nothing is expanded.
 pub fn shell_words(text: &str) -> Result<Vec<String>, InvalidValue> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
@@ -125,7 +129,8 @@ pub fn shell_words(text: &str) -> Result<Vec<String>, InvalidValue> {
     Ok(words)
 }
 
-/// Whether an engine takes this for an absolute path: those of Windows begin with a drive, and a template may become one.
+/// Whether an engine takes this for an absolute path: those of Windows begin with a drive, and a
+/// template may become one.
 pub fn is_absolute(path: &str) -> bool {
     path.starts_with(['/', '\\']) || path.starts_with("{{") || path.get(1..2) == Some(":")
 }

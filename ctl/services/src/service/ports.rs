@@ -1,4 +1,5 @@
-//! Published ports: `8080:80/tcp`, `8080-8082:80-82` and `published=8080,target=80,protocol=tcp,mode=host`.
+//! Published ports: `8080:80/tcp`, `8080-8082:80-82` and
+//! `published=8080,target=80,protocol=tcp,mode=host`.
 
 use skep_input::InvalidValue;
 use skep_proto::swarmkit::{
@@ -34,8 +35,8 @@ impl PortKey {
     }
 }
 
-/// The container's ports in a text such as `80`, `53/udp`, or any text that publishes them. One that says in which mode
-/// means only what is published so.
+/// The container's ports in a text such as `80`, `53/udp`, or any text that publishes them. One
+/// that says in which mode means only what is published so.
 pub fn key(text: &str) -> Result<PortKey, InvalidValue> {
     let Published(ports) = parse(text)?;
     let mode = ports

@@ -1,4 +1,5 @@
-//! Pins the images of services to digests, as Docker's CLI does, and adds the credentials for pulling them.
+//! Pins the images of services to digests, as Docker's CLI does, and adds the credentials for
+//! pulling them.
 
 mod login;
 mod lookup;
@@ -50,7 +51,8 @@ pub fn is_resolving_by_default() -> bool {
 
 /// Pins the image of each spec to its digest, and sets its platforms unless the spec names its own.
 ///
-/// Each image is looked up once. A spec whose lookup fails stays unchanged, and all failures share one warning.
+/// Each image is looked up once. A spec whose lookup fails stays unchanged, and all failures share
+/// one warning.
 pub async fn resolve_images<'s>(specs: impl IntoIterator<Item = &'s mut ServiceSpec>) {
     let tasks = Vec::from_iter(specs.into_iter().filter_map(|spec| spec.task.as_deref_mut()));
     let lookups = look_up(tasks.iter().filter_map(|task| image_of(task)).collect()).await;
@@ -80,10 +82,12 @@ impl NewImage {
         NewImage { name: name.to_owned(), lookups: look_up([name].into()).await }
     }
 
-    /// Pins the image in `spec`, which is the edited copy of `current`. Returns a warning if the lookup failed.
+    /// Pins the image in `spec`, which is the edited copy of `current`. Returns a warning if the
+    /// lookup failed.
     ///
-    /// After a failed lookup, a service that is pinned to the same tag keeps its digest: dropping it would restart all tasks.
-    /// That is an error if nothing else changes. With `force` the tasks restart anyway, so nodes pull the tag themselves.
+    /// After a failed lookup, a service that is pinned to the same tag keeps its digest: dropping
+    /// it would restart all tasks. That is an error if nothing else changes. With `force` the tasks
+    /// restart anyway, so nodes pull the tag themselves.
     pub fn apply(
         &self,
         current: &ServiceSpec,
@@ -93,7 +97,8 @@ impl NewImage {
         let running = current.task.as_deref().and_then(image_of).unwrap_or_default();
         let task = spec.task.get_or_insert_default();
         match self.lookups.get(&self.name) {
-            // The platforms stay too: versions of Docker's CLI list them differently for the same digest.
+            // The platforms stay too: versions of Docker's CLI list them differently for the same
+            // digest.
             Some(Ok(pinned)) if pinned.image == running => set_image(task, running),
             Some(Ok(pinned)) => {
                 set_image(task, &pinned.image);

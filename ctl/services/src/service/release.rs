@@ -11,8 +11,8 @@ use skep_proto::{skep::ReleaseSlotsRequest, swarmkit::Service};
 
 /// Let sticky slots start on another node, without their data
 ///
-/// Without a slot it releases those whose tasks wait for their node, or all of a service that has no tasks or was removed.
-/// No volume is deleted.
+/// Without a slot it releases those whose tasks wait for their node, or all of a service that has
+/// no tasks or was removed. No volume is deleted.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  skep service release db.1\n  skep service release --to node-2 db"

@@ -1,8 +1,10 @@
-//! What each option of `service create` and `service update` makes of ordinary and of wrong spellings.
+//! What each option of `service create` and `service update` makes of ordinary and of wrong
+//! spellings.
 //!
-//! The tables hold a command line and what it changes in the spec, in the words of an inspected service: `PATH = VALUE`, null
-//! for what is gone, or `refused`. They were compared with the specs that the stock command line sends; where ours differs, it
-//! is because the stock one accepts invalid values.
+//! The tables hold a command line and what it changes in the spec, in the words of an inspected
+//! service: `PATH = VALUE`, null for what is gone, or `refused`. They were compared with the specs
+//! that the stock command line sends; where ours differs, it is because the stock one accepts
+//! invalid values.
 
 use std::{collections::BTreeMap, error::Error};
 
@@ -17,7 +19,8 @@ use super::{
     update::Update,
 };
 
-/// What managers do anyway where a spec says nothing; the stock command line writes some of it down.
+/// What managers do anyway where a spec says nothing; the stock command line writes some of it
+/// down.
 const DEFAULTS: &str = r#"{
     "RestartPolicy.Condition": "any",
     "RestartPolicy.Delay": 5000000000,

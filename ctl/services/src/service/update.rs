@@ -195,7 +195,8 @@ impl Scale {
 }
 
 impl RollBack {
-    /// Brings the previous spec back, prints the service as it was named, and waits until it has converged.
+    /// Brings the previous spec back, prints the service as it was named, and waits until it has
+    /// converged.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         if let Some(number) = self.to {
             let service: Service = resolve(&session.connection, &self.service).await?;

@@ -13,7 +13,8 @@ use skep_proto::{
 };
 use tonic::Code;
 
-/// Prints what the spec of the service probably does not mean, and the labels that the leader ignores.
+/// Prints what the spec of the service probably does not mean, and the labels that the leader
+/// ignores.
 pub async fn print(connection: &Connection, service: &Service) {
     service
         .spec

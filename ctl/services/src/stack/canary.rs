@@ -32,7 +32,8 @@ pub struct Promote {
 
 /// Abort all canaries of a stack, and undo the rest of their deployment
 ///
-/// As with 'skep stack rollback', services that the deployment has added are removed, and jobs that it has changed run again.
+/// As with 'skep stack rollback', services that the deployment has added are removed, and jobs that
+/// it has changed run again.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  skep stack abort shop")]
 pub struct Abort {
@@ -44,7 +45,8 @@ pub struct Abort {
 }
 
 impl Promote {
-    /// Prints a line for each service, and waits until the next step holds or the deployment has ended.
+    /// Prints a line for each service, and waits until the next step holds or the deployment has
+    /// ended.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let records = records(&session, &self.stack).await?;
         let is_incomplete = records

@@ -20,8 +20,9 @@ use super::{
 
 /// Create or update a stack from a Compose file
 ///
-/// The leader validates the whole stack, creates networks, secrets and configs, and then applies the services in the order of their
-/// depends_on. The command waits until all have converged. The exit code of --dry-run is 10 if there are changes.
+/// The leader validates the whole stack, creates networks, secrets and configs, and then applies
+/// the services in the order of their depends_on. The command waits until all have converged. The
+/// exit code of --dry-run is 10 if there are changes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   skep stack deploy -c compose.yaml --dry-run shop

@@ -1,5 +1,5 @@
-//! The calls of `skep.v1.Deployments`. They are repeated through a change of leader, and go to `fallback` while the leader does not
-//! know them.
+//! The calls of `skep.v1.Deployments`. They are repeated through a change of leader, and go to
+//! `fallback` while the leader does not know them.
 
 use std::time::Duration;
 
@@ -172,7 +172,8 @@ fn answer<T>(doing: &str, reply: Result<Response<T>, Status>) -> Result<Option<T
     }
 }
 
-/// Repeats `attempt` while there is no leader, the daemon restarts, or others change the same objects.
+/// Repeats `attempt` while there is no leader, the daemon restarts, or others change the same
+/// objects.
 async fn repeated<T>(mut attempt: impl AsyncFnMut() -> Result<T, Failure>) -> Result<T, Failure> {
     let started = Instant::now();
     loop {

@@ -59,7 +59,8 @@ pub async fn resolve(
     Ok(())
 }
 
-/// Versions of Docker's CLI list the platforms of one image differently, or not at all. That is no reason to restart its tasks.
+/// Versions of Docker's CLI list the platforms of one image differently, or not at all. That is no
+/// reason to restart its tasks.
 fn keep_equivalent_platforms(spec: &mut ServiceSpec, live: &ServiceSpec) {
     let known = |spec| -> BTreeSet<(String, String)> {
         let known = platforms(spec).iter().filter(|platform| platform.os != "unknown");

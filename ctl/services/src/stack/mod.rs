@@ -1,8 +1,9 @@
 //! `skep stack`: services of Compose files that are deployed, changed and removed together.
 //!
-//! The crate `skep-stack` reads the files, and `deployments` submits them to the leader, which rolls them out. `follow` shows the
-//! progress. Under a leader that does not run deployments, `fallback` runs them in this process. A stack is known by a label of
-//! its objects, which Docker's clients use too.
+//! The crate `skep-stack` reads the files, and `deployments` submits them to the leader, which
+//! rolls them out. `follow` shows the progress. Under a leader that does not run deployments,
+//! `fallback` runs them in this process. A stack is known by a label of its objects, which Docker's
+//! clients use too.
 
 mod canary;
 mod config;

@@ -5,9 +5,10 @@ use skep_proto::skep::{GetPolicyRequest, UpdatePolicyRequest};
 
 /// Let the deployers of a stack use more than the defaults, or list what they may
 ///
-/// Exceptions: bind=PATH, bind=PATH:ro, network=NAME, secret=NAME, config=NAME, volume=NAME, port=PORT, port=FIRST-LAST,
-/// host=NAME, capability=NAME, image=REPOSITORY, replicas=NUMBER, cpus=NUMBER, memory=SIZE, placement, sysctls, devices,
-/// log-drivers, subnets, aliases, proxy-labels, queries, discovery.
+/// Exceptions: bind=PATH, bind=PATH:ro, network=NAME, secret=NAME, config=NAME, volume=NAME,
+/// port=PORT, port=FIRST-LAST, host=NAME, capability=NAME, image=REPOSITORY, replicas=NUMBER,
+/// cpus=NUMBER, memory=SIZE, placement, sysctls, devices, log-drivers, subnets, aliases,
+/// proxy-labels, queries, discovery.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example:\n  skep stack allow shop network=proxy host=shop.example.org bind=/srv/shop"

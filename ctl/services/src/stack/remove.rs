@@ -141,7 +141,8 @@ impl Remove {
     }
 }
 
-/// An operator may cancel deployments, which is the first step, and nothing after it. So it is refused beforehand, by the last step.
+/// An operator may cancel deployments, which is the first step, and nothing after it. So it is
+/// refused beforehand, by the last step.
 async fn check_permission(connection: &Connection, stack: &str) -> Result<(), Failure> {
     match remote::identity(connection).await {
         Ok(own) if !own.grants.iter().any(|grant| grant.gives(Permission::Deploy, Some(stack))) => {

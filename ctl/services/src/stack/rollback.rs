@@ -1,4 +1,5 @@
-//! `skep stack rollback` and `diff`: return to an earlier deployment, or see what that would change.
+//! `skep stack rollback` and `diff`: return to an earlier deployment, or see what that would
+//! change.
 
 use skep_ctl_base::{errors::Failure, name_arg::NameArg, session::Session};
 use skep_proto::skep::{DeploymentRequest, deployment_request::Source};
@@ -24,7 +25,8 @@ pub struct Diff {
 
 #[derive(Debug, clap::Args)]
 struct Target {
-    /// Number of the deployment in 'skep stack history' [default: the last one that worked and was different]
+    /// Number of the deployment in 'skep stack history' [default: the last one that worked and was
+    /// different]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     to: Option<u64>,
     /// Name of the stack

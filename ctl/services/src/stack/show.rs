@@ -32,7 +32,8 @@ use super::{deployments, list::services};
 /// The most services whose tasks are predicted. Each prediction reads the whole swarm.
 const PREDICTED_MAX: usize = 100;
 
-/// Prints what a request would change, and where tasks would go. Fails with [`Failure::Changes`] if there are changes.
+/// Prints what a request would change, and where tasks would go. Fails with [`Failure::Changes`] if
+/// there are changes.
 pub async fn dry_run(session: &mut Session, request: &DeploymentRequest) -> Result<(), Failure> {
     let plan = deployments::plan(&session.connection, request).await?;
     warn(&plan);
@@ -165,7 +166,8 @@ async fn show_tasks(
     match plan::show(session, live, &spec).await {
         Ok(true) => session.output.line("").map(|()| true),
         Ok(false) => Ok(false),
-        // The plan is valid as a whole; alone, this service may need a port that another one still has.
+        // The plan is valid as a whole; alone, this service may need a port that another one still
+        // has.
         Err(failure) if failure.code() == Some(Code::InvalidArgument) => Ok(true),
         Err(failure) => Err(failure),
     }

@@ -1,7 +1,8 @@
 //! `skep docker-context`: selects Skep's socket as a context of Docker's command line.
 //!
-//! A context belongs to a user, needs no restart of the engine, and also applies to `docker -H ssh://USER@HOST`. Its
-//! description names the context that it replaced, so Skep stores nothing.
+//! A context belongs to a user, needs no restart of the engine, and also applies to
+//! `docker -H ssh://USER@HOST`. Its description names the context that it replaced, so Skep stores
+//! nothing.
 
 mod user;
 

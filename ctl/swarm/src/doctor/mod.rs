@@ -1,7 +1,7 @@
 //! `skep doctor`: what is wrong with this machine's daemon and its swarm, and what to do about it.
 //!
-//! The daemon decides what is wrong (`skep.v1.Diagnosis`). This adds what only others can tell: that no daemon answers, and
-//! what state it is in.
+//! The daemon decides what is wrong (`skep.v1.Diagnosis`). This adds what only others can tell:
+//! that no daemon answers, and what state it is in.
 
 mod daemon_state;
 mod diagnosis;
@@ -18,13 +18,15 @@ use skep_ctl_operations::machine::Machine;
 
 /// Check the daemon, the managers and the swarm for problems
 ///
-/// Takes some seconds, changes nothing, and works without a quorum or a daemon too. Exit code 4 if there is a problem.
+/// Takes some seconds, changes nothing, and works without a quorum or a daemon too. Exit code 4 if
+/// there is a problem.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  skep doctor --format '{{.Severity}} {{.ID}}'")]
 pub struct Doctor {
     #[command(flatten)]
     machine: Machine,
-    /// Output format: table (text), json, a template such as '{{.ID}}', or fields such as id,objectids
+    /// Output format: table (text), json, a template such as '{{.ID}}', or fields such as
+    /// id,objectids
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     format: Format,
 }

@@ -1,5 +1,5 @@
-//! The subnets of a new network, from options that name ranges, gateways and addresses apart from the subnets that they
-//! belong to: as in Docker, each goes to the subnet that it lies in.
+//! The subnets of a new network, from options that name ranges, gateways and addresses apart from
+//! the subnets that they belong to: as in Docker, each goes to the subnet that it lies in.
 
 use std::net::IpAddr;
 

@@ -18,8 +18,8 @@ use super::{is_predefined, shortages, usage};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  skep network ls --filter dangling=true")]
 pub struct List {
-    /// Filter: id=PREFIX, name=PREFIX, label=KEY[=VALUE], driver=NAME, scope=swarm, type=custom|builtin or
-    /// dangling=true|false
+    /// Filter: id=PREFIX, name=PREFIX, label=KEY[=VALUE], driver=NAME, scope=swarm,
+    /// type=custom|builtin or dangling=true|false
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     /// Do not truncate IDs

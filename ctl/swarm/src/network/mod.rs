@@ -1,7 +1,8 @@
 //! `skep network`: networks that span nodes.
 //!
-//! `addresses` turns the options of a new network into subnets, `usage` asks the managers who uses what, `status` how
-//! full it is, in the words of Docker, and `shortages` which networks are nearly full.
+//! `addresses` turns the options of a new network into subnets, `usage` asks the managers who uses
+//! what, `status` how full it is, in the words of Docker, and `shortages` which networks are nearly
+//! full.
 
 mod addresses;
 mod check;

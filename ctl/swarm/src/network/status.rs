@@ -1,5 +1,5 @@
-//! How many addresses of a network are in use, as `docker network inspect` shows it under `Status`. Managers tell it to Docker
-//! Engines and to us alike, stock ones since Docker 29.
+//! How many addresses of a network are in use, as `docker network inspect` shows it under `Status`.
+//! Managers tell it to Docker Engines and to us alike, stock ones since Docker 29.
 
 use std::collections::BTreeMap;
 

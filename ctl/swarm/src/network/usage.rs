@@ -7,7 +7,8 @@ use skep_ctl_base::{connect::Connection, errors::Failure};
 use skep_proto::skep::{AddressHolder, AddressHolderKind, NetworkUsage, NetworkUsageRequest};
 use tonic::Code;
 
-/// The usage of the networks with these ids, by id; none if the manager that leads cannot tell, as a stock one.
+/// The usage of the networks with these ids, by id; none if the manager that leads cannot tell, as
+/// a stock one.
 pub async fn of(
     connection: &Connection,
     network_ids: Vec<String>,

@@ -69,7 +69,8 @@ enum AtDeadline {
 }
 
 impl Drain {
-    /// Begins to empty all nodes together, and waits until they are empty. Prints each node as it was named.
+    /// Begins to empty all nodes together, and waits until they are empty. Prints each node as it
+    /// was named.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let mut nodes = Vec::new();
         for given in &self.nodes {
@@ -159,7 +160,8 @@ impl Drain {
     }
 }
 
-/// The nodes as they are now. Fails if one is not drained, although it is not being emptied any more.
+/// The nodes as they are now. Fails if one is not drained, although it is not being emptied any
+/// more.
 async fn drained(session: &Session, nodes: &[Node]) -> Result<Vec<Node>, Failure> {
     let mut drained = Vec::new();
     for node in nodes {

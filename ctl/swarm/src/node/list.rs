@@ -39,8 +39,8 @@ const COLUMNS: &[Column] = &[
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  skep node ls --filter role=manager --format hostname,status")]
 pub struct List {
-    /// Filter: id=PREFIX, name=PREFIX, role=worker|manager, node.label=KEY[=VALUE], label=KEY[=VALUE] (of the engine) or
-    /// membership=accepted|pending
+    /// Filter: id=PREFIX, name=PREFIX, role=worker|manager, node.label=KEY[=VALUE],
+    /// label=KEY[=VALUE] (of the engine) or membership=accepted|pending
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     #[command(flatten)]
@@ -142,7 +142,8 @@ fn row(node: &Node, own: bool, cluster: Option<&Cluster>) -> Value {
     })
 }
 
-/// Marks the node that answers, and says beside what a node is what it lacks, and what it is to become.
+/// Marks the node that answers, and says beside what a node is what it lacks, and what it is to
+/// become.
 fn format_for_table(row: &mut Value, pending: &str) {
     if row["Self"] == true {
         row["ID"] = format!("{} *", fields::plain(&row["ID"])).into();
@@ -165,7 +166,8 @@ fn format_for_table(row: &mut Value, pending: &str) {
 
 const PROMOTED: &str = "promotion pending";
 
-/// The change of the node's role that was asked for and has not taken effect; it does when the node can be reached.
+/// The change of the node's role that was asked for and has not taken effect; it does when the node
+/// can be reached.
 fn pending(node: &Node) -> &'static str {
     let desired = node.spec.as_ref().map_or(NodeRole::Worker, |spec| spec.desired_role());
     match (desired, &node.manager_status) {

@@ -7,8 +7,8 @@ use skep_input::quantities::{cpus_text, memory_text};
 use skep_proto::swarmkit::{Node, PluginDescription};
 use skep_shapes::words::{self, capitalized};
 
-/// The node, without its certificates. `waits` says why it waits for an address, `drain` what is left while it is emptied;
-/// both may be empty.
+/// The node, without its certificates. `waits` says why it waits for an address, `drain` what is
+/// left while it is emptied; both may be empty.
 pub fn lines(node: &Node, waits: &str, drain: &str) -> Vec<String> {
     let description = node.description.clone().unwrap_or_default();
     let status = node.status.clone().unwrap_or_default();

@@ -36,8 +36,9 @@ const LOG_BYTES_MAX: u32 = 512 << 10;
 
 /// Write a file with everything needed to analyse a problem elsewhere
 ///
-/// The file has the findings of 'skep doctor', status, metrics and recent log lines of every manager that answers, recent
-/// events, and all objects without secrets. Only its owner can read it.
+/// The file has the findings of 'skep doctor', status, metrics and recent log lines of every
+/// manager that answers, recent events, and all objects without secrets. Only its owner can read
+/// it.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  skep support-bundle /tmp/swarm.tar.gz")]
 pub struct SupportBundle {

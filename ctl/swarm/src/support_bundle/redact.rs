@@ -15,7 +15,8 @@ pub const REMOVED: &str = "<removed>";
 
 const PACKAGE: &str = "docker.swarmkit.v1.";
 
-/// Messages, and their fields with texts that are shown: names, addresses, images, placement and states.
+/// Messages, and their fields with texts that are shown: names, addresses, images, placement and
+/// states.
 const SHOWN: &[(&str, &[&str])] = &[
     ("Node", &["id"]),
     ("Service", &["id"]),

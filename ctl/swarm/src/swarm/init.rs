@@ -27,7 +27,8 @@ pub struct Init {
     /// Validity period of node certificates [default: 2160h]
     #[arg(long, help_heading = "Cluster settings", value_name = "DURATION", value_parser = skep_input::duration::duration)]
     cert_expiry: Option<Duration>,
-    /// Address or interface of the Docker Engine for overlay traffic [default: the advertised address]
+    /// Address or interface of the Docker Engine for overlay traffic [default: the advertised
+    /// address]
     #[arg(long, help_heading = "Networks", value_name = "ADDR")]
     data_path_addr: Option<String>,
     /// UDP port of VXLAN traffic between nodes [default: 4789]

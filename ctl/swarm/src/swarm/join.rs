@@ -18,7 +18,8 @@ pub struct Join {
     /// Availability of this node [default: active with a Docker Engine, else that of the daemon]
     #[arg(long, ignore_case = true)]
     availability: Option<Availability>,
-    /// Address or interface of the Docker Engine for overlay traffic [default: the advertised address]
+    /// Address or interface of the Docker Engine for overlay traffic [default: the advertised
+    /// address]
     #[arg(long, value_name = "ADDR")]
     data_path_addr: Option<String>,
     /// Addresses of managers, tried in order

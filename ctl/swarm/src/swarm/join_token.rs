@@ -42,7 +42,8 @@ impl JoinToken {
                 ("manager", KeyRotation { manager_join_token: true, ..KeyRotation::default() })
             }
         };
-        // The reply to the rotation holds the new token; this manager's own copy may lag behind the leader's.
+        // The reply to the rotation holds the new token; this manager's own copy may lag behind the
+        // leader's.
         let cluster = if self.rotate {
             update_cluster(connection, rotation, |_| {}).await?
         } else {

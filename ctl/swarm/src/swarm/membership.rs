@@ -6,7 +6,8 @@ use skep_ctl_base::{connect::Connection, errors::one_line};
 use skep_proto::skep::GetStatusResponse;
 use tonic::Request;
 
-/// A join dials managers, asks for a certificate and waits for the leader to dial back. Then the engine joins or leaves.
+/// A join dials managers, asks for a certificate and waits for the leader to dial back. Then the
+/// engine joins or leaves.
 const TIMEOUT_MIN: Duration = Duration::from_secs(100);
 
 /// A request with enough time for that.

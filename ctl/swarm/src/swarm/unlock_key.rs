@@ -54,7 +54,8 @@ pub async fn current(connection: &Connection) -> Result<Zeroizing<String>, Failu
     Ok(Zeroizing::new(reply.unlock_key))
 }
 
-/// Waits until the daemon has another key than `old`: the leader has it first, and this may be a follower.
+/// Waits until the daemon has another key than `old`: the leader has it first, and this may be a
+/// follower.
 pub async fn changed(connection: &Connection, old: &str) -> Result<Zeroizing<String>, Failure> {
     let poll = async {
         loop {

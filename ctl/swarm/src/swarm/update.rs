@@ -31,7 +31,8 @@ pub struct Update {
     /// Make replicated services with local data sticky, unless their label says otherwise
     #[arg(long, help_heading = "Services", value_name = "true|false", action = clap::ArgAction::Set)]
     sticky_default: Option<bool>,
-    /// Schedule services by the labels of swarm-cronjob; remove swarm-cronjob first, or jobs run twice
+    /// Schedule services by the labels of swarm-cronjob; remove swarm-cronjob first, or jobs run
+    /// twice
     #[arg(long, help_heading = "Services", value_name = "true|false", action = clap::ArgAction::Set)]
     swarm_cronjob: Option<bool>,
     /// Prometheus for the queries of canaries, as the managers reach it; '' for none
@@ -43,11 +44,12 @@ pub struct Update {
     /// External CA: protocol=cfssl,url=URL[,cacert=FILE]; can be repeated
     #[arg(long, help_heading = "Certificates", value_name = "SPEC")]
     external_ca: Vec<String>,
-    /// Time after which an unreachable manager is demoted, if the swarm then tolerates more failures; 0 for never
-    /// [default: 0; 24h is a good value]
+    /// Time after which an unreachable manager is demoted, if the swarm then tolerates more
+    /// failures; 0 for never [default: 0; 24h is a good value]
     #[arg(long, help_heading = "Lost nodes and managers", value_name = "DURATION", value_parser = skep_input::duration::duration)]
     dead_manager_after: Option<Duration>,
-    /// Number or share of nodes that may be declared down at once; 100% allows all [default: 5%, at least 10]
+    /// Number or share of nodes that may be declared down at once; 100% allows all [default: 5%, at
+    /// least 10]
     #[arg(long, help_heading = "Lost nodes and managers", value_name = "NUMBER|PERCENT")]
     lost_nodes_at_once: Option<NodeShare>,
     /// Number or share of nodes that may follow each minute [default: 1%]

@@ -1,4 +1,5 @@
-//! `skep user`: users, groups and their grants. `credentials` has tokens and certificates, and `provider` identity providers.
+//! `skep user`: users, groups and their grants. `credentials` has tokens and certificates, and
+//! `provider` identity providers.
 
 mod credentials;
 mod provider;

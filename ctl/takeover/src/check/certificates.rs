@@ -13,7 +13,8 @@ use skep_shapes::time::timestamp;
 
 use crate::inventory::Inventory;
 
-/// During a rotation every node changes its certificate, and a manager that joins or leaves holds that up.
+/// During a rotation every node changes its certificate, and a manager that joins or leaves holds
+/// that up.
 pub fn root_rotation(inventory: &Inventory) -> Vec<Finding> {
     if !root_rotates(&inventory.cluster) {
         return Vec::new();
@@ -115,7 +116,8 @@ mod tests {
     use super::*;
     use crate::check::samples::{Sample, brief};
 
-    /// Valid for the ten years from 2020 to 2030 unless said otherwise; the samples' time is in January 2027.
+    /// Valid for the ten years from 2020 to 2030 unless said otherwise; the samples' time is in
+    /// January 2027.
     fn pem(until: i32) -> Vec<u8> {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         (params.not_before, params.not_after) =

@@ -1,8 +1,10 @@
-//! Clocks. Certificates begin an hour before they are issued, so clocks that differ by more shut nodes out.
+//! Clocks. Certificates begin an hour before they are issued, so clocks that differ by more shut
+//! nodes out.
 //!
-//! Nothing tells a manager's time outright. But the status of a task carries two times: the node's when it happened, and
-//! that of the leader who wrote it down moments later. A late report makes them differ more and never less, so of a node's
-//! tasks the one with the smallest difference counts.
+//! Nothing tells a manager's time outright. But the status of a task carries two times: the node's
+//! when it happened, and that of the leader who wrote it down moments later. A late report makes
+//! them differ more and never less, so of a node's tasks the one with the smallest difference
+//! counts.
 
 use std::{
     collections::HashMap,

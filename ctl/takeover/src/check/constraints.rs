@@ -1,7 +1,8 @@
-//! Services whose constraints name a role. A machine stays a manager if a Skep manager is paired with its engine. Any other
-//! stock manager becomes a worker.
+//! Services whose constraints name a role. A machine stays a manager if a Skep manager is paired
+//! with its engine. Any other stock manager becomes a worker.
 //!
-//! There a label can replace the role: an update that changes only constraints replaces no task whose node meets the new ones.
+//! There a label can replace the role: an update that changes only constraints replaces no task
+//! whose node meets the new ones.
 
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
@@ -18,7 +19,8 @@ use crate::inventory::Inventory;
 /// The label of engines that were managers.
 const LABEL: &str = "former-manager";
 
-/// Services that may run on managers only. The takeover demotes no manager on which they would stop.
+/// Services that may run on managers only. The takeover demotes no manager on which they would
+/// stop.
 pub fn managers_only(inventory: &Inventory) -> Vec<Finding> {
     let services = constrained(inventory, NodeRole::Manager);
     if services.is_empty() || inventory.unpaired_managers().next().is_none() {

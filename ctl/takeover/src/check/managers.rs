@@ -1,4 +1,5 @@
-//! The managers as a group: members join and leave it during a takeover, and each change needs a quorum.
+//! The managers as a group: members join and leave it during a takeover, and each change needs a
+//! quorum.
 
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{

@@ -61,8 +61,8 @@ pub const SWARM_SOCKET: &str = "/var/run/docker/swarm/control.sock";
 
 /// Check a swarm for problems before a takeover
 ///
-/// Changes nothing. Run it as root on a stock manager, or on a Skep manager after skepd has joined. Exit code 1 if a finding
-/// blocks the takeover.
+/// Changes nothing. Run it as root on a stock manager, or on a Skep manager after skepd has joined.
+/// Exit code 1 if a finding blocks the takeover.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  skep takeover check --listen 0.0.0.0:2378 --format json")]
 pub struct Check {
@@ -72,7 +72,8 @@ pub struct Check {
     swarm_socket: Option<PathBuf>,
     #[command(flatten)]
     machine: Machine,
-    /// Output format: table (text), json, a template such as '{{.ID}}', or fields such as id,objectids
+    /// Output format: table (text), json, a template such as '{{.ID}}', or fields such as
+    /// id,objectids
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     format: Format,
 }

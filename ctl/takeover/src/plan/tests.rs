@@ -20,7 +20,8 @@ fn node(name: &str, kind: Kind, role: NodeRole) -> Node {
     }
 }
 
-/// A swarm of stock managers `m1…`, Skep managers `s1…` and a worker. The first of these leads; this daemon is `s1`.
+/// A swarm of stock managers `m1…`, Skep managers `s1…` and a worker. The first of these leads;
+/// this daemon is `s1`.
 fn swarm(stock: usize, skep: usize) -> SwarmView {
     let of = |letter: char, kind, count| {
         (1..=count).map(move |n| node(&format!("{letter}{n}"), kind, NodeRole::Manager))
@@ -126,7 +127,8 @@ fn the_way_back_from_the_middle_keeps_who_is_a_manager() {
     assert_eq!(way(view, undo_to(&["m1", "m2", "m3"])), expected);
 }
 
-/// What happens next in a swarm of two stock and two Skep managers, led by `s1`, when something is amiss.
+/// What happens next in a swarm of two stock and two Skep managers, led by `s1`, when something is
+/// amiss.
 #[test]
 fn what_is_amiss_decides_what_comes_next() {
     type Amiss = fn(&mut SwarmView, &mut Goal);

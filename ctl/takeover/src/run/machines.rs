@@ -1,5 +1,6 @@
-//! What the containers on the managers' machines need before an engine is demoted: the manager role, and a socket that
-//! answers swarm calls. Both come from a paired Skep manager. And whether the demotion has ended in the engine itself.
+//! What the containers on the managers' machines need before an engine is demoted: the manager
+//! role, and a socket that answers swarm calls. Both come from a paired Skep manager. And whether
+//! the demotion has ended in the engine itself.
 
 use std::{collections::BTreeSet, path::Path, time::Duration};
 
@@ -28,7 +29,8 @@ impl Runner {
         let request = connection.request(DiagnoseRequest::default());
         let diagnosis = connection.diagnosis().diagnose(request).await;
         let diagnosis = diagnosis.map_err(Failure::call("ask the Skep managers"))?.into_inner();
-        // Read after the reports: a daemon that pairs in between would look like one without an engine.
+        // Read after the reports: a daemon that pairs in between would look like one without an
+        // engine.
         let inventory = Inventory::gather(connection).await?;
         let mut managers = diagnosis.managers.iter();
         let allows = self.wanted.allow_socket_loss;
@@ -36,8 +38,8 @@ impl Runner {
         Ok(of_daemon.or_else(|| service_obstacle(&inventory, allows)).map(|text| one_line(&text)))
     }
 
-    /// What has to happen before the takeover ends; `None` if nothing. The swarm lists a demoted engine as a ready worker
-    /// while it still stops its manager, and has no session.
+    /// What has to happen before the takeover ends; `None` if nothing. The swarm lists a demoted
+    /// engine as a ready worker while it still stops its manager, and has no session.
     pub(super) async fn finish_obstacle(
         &self,
         view: &SwarmView,

@@ -65,7 +65,8 @@ pub struct Runner {
     pub join_options: JoinOptions,
     /// What is to be reached, as far as the command line says.
     pub wanted: Wanted,
-    /// The change that was made last, so that it is not asked for again while its effect is not seen.
+    /// The change that was made last, so that it is not asked for again while its effect is not
+    /// seen.
     performed: Option<Step>,
     progress_timeout: ProgressTimeout,
     /// What is said once: containers that ended by themselves, and what to type.

@@ -1,4 +1,5 @@
-//! The beginning of a run: into the swarm, the checks, and the record with the goal and the baseline.
+//! The beginning of a run: into the swarm, the checks, and the record with the goal and the
+//! baseline.
 
 use skep_ctl_base::{
     connect::Connection,
@@ -212,7 +213,8 @@ impl Runner {
         }
     }
 
-    /// The record with this run's goal. A new one, or one that led the other way, gets a new baseline.
+    /// The record with this run's goal. A new one, or one that led the other way, gets a new
+    /// baseline.
     async fn record(&self, old: Option<Record>, view: &SwarmView) -> Result<Record, Failure> {
         let goal = self.goal(old.as_ref(), view).await?;
         let turns = old.as_ref().is_some_and(|old| old.goal.direction != goal.direction);

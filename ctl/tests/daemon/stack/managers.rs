@@ -14,7 +14,8 @@ use tokio::task::block_in_place;
 
 use crate::daemon::skepd::{SKEP, programs, text};
 
-/// A database, its migration and a web service, all of version `V`. `START` is how long a task takes to start.
+/// A database, its migration and a web service, all of version `V`. `START` is how long a task
+/// takes to start.
 const FILE: &str = "
 x-service: &service
   image: app:${V}

@@ -14,7 +14,8 @@ use skep_testkit::{
 
 use crate::daemon::skepd::{Daemon, text};
 
-/// Three services that start at once and are watched for a moment. `IMAGE` is the image of the first two.
+/// Three services that start at once and are watched for a moment. `IMAGE` is the image of the
+/// first two.
 const THREE: &str = "
 x-deploy: &deploy
   replicas: 2

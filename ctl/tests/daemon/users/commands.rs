@@ -29,8 +29,8 @@ volumes:
   data:
 ";
 
-/// Runs commands on the control socket, or with `NAME: ` before them as a remote user. Each must print the text, or with a leading
-/// `!` must not.
+/// Runs commands on the control socket, or with `NAME: ` before them as a remote user. Each must
+/// print the text, or with a leading `!` must not.
 #[track_caller]
 fn check(daemon: &Daemon, steps: &[(&str, &str)]) {
     for (line, expected) in steps {

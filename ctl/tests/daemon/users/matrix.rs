@@ -1,4 +1,5 @@
-//! Every rpc and every route, with every role and kind of credential, for the own and a foreign stack, on leader and follower.
+//! Every rpc and every route, with every role and kind of credential, for the own and a foreign
+//! stack, on leader and follower.
 
 use std::time::Duration;
 
@@ -26,7 +27,8 @@ use super::world::{
     Client, LIMIT, Objects, World, annotations, assert_nothing_leaks, plain_service,
 };
 
-/// The weakest role for each method, written apart from the product's table. All others are for administrators.
+/// The weakest role for each method, written apart from the product's table. All others are for
+/// administrators.
 const WEAKEST: [(Role, &str); 6] = [
     (
         Role::Discovery,

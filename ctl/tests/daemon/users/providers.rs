@@ -1,4 +1,5 @@
-//! Sign-ins at a real OpenID Connect provider, with a real browser. `users.js` starts all that takes part.
+//! Sign-ins at a real OpenID Connect provider, with a real browser. `users.js` starts all that
+//! takes part.
 
 use std::{path::Path, process::Command};
 

@@ -1,4 +1,5 @@
-//! Watches and events show only the user's stack, also when they are replayed, and end at a revocation.
+//! Watches and events show only the user's stack, also when they are replayed, and end at a
+//! revocation.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use http_body_util::BodyExt as _;

@@ -1,5 +1,5 @@
-//! The state and the answers of the fake daemon. It follows the rules of the control API: versions are checked, names
-//! are unique, and missing objects are reported.
+//! The state and the answers of the fake daemon. It follows the rules of the control API: versions
+//! are checked, names are unique, and missing objects are reported.
 //!
 //! `state` has the data; each of the other modules has the methods for one kind of object.
 

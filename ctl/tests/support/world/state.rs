@@ -34,7 +34,8 @@ pub struct World {
     pub resources: Vec<Resource>,
     /// Events that a watch sends before it ends.
     pub events: Vec<WatchMessage>,
-    /// The version after which changes are available to resumed watches. `None`: every watch gets all events.
+    /// The version after which changes are available to resumed watches. `None`: every watch gets
+    /// all events.
     pub held_changes: Option<u64>,
     /// Number of the next watches that are refused.
     pub watches_refused: usize,

@@ -1,5 +1,5 @@
-//! `skep-bench all`: every measurement of `docs/performance.md` in one run. Each part is a command of this program, in a process of
-//! its own.
+//! `skep-bench all`: every measurement of `docs/performance.md` in one run. Each part is a command
+//! of this program, in a process of its own.
 
 mod chart;
 mod comparison;
@@ -62,7 +62,8 @@ pub struct All {
 }
 
 impl All {
-    /// Runs the parts, and writes `results.md` and `performance.svg`. A part that fails does not stop the others.
+    /// Runs the parts, and writes `results.md` and `performance.svg`. A part that fails does not
+    /// stop the others.
     pub async fn run(self) -> anyhow::Result<()> {
         fs::create_dir_all(&self.out)?;
         let new = skepd_program(None)?;

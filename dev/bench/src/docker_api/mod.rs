@@ -1,5 +1,6 @@
-//! `skep-bench docker-api`: what Docker's clients ask while a service starts, and large lists, of Skep's and of stock
-//! managers in turn. Each round uses new clusters with the same services, whose tasks run on simulated workers.
+//! `skep-bench docker-api`: what Docker's clients ask while a service starts, and large lists, of
+//! Skep's and of stock managers in turn. Each round uses new clusters with the same services, whose
+//! tasks run on simulated workers.
 
 mod measure;
 mod report;
@@ -48,7 +49,8 @@ pub struct DockerApi {
     /// Number of rounds; the report shows medians
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Also measure clusters with this many users and an audit log, as targets "audited" (root asks) and "discovery"
+    /// Also measure clusters with this many users and an audit log, as targets "audited" (root
+    /// asks) and "discovery"
     #[arg(long, value_name = "NUMBER")]
     users: Option<u16>,
     /// Path of skepd [default: in the folder of this program]

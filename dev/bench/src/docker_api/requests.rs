@@ -24,7 +24,8 @@ pub enum Requests {
 }
 
 impl Requests {
-    /// The paths that a client asks for one after the other. Each client follows a service of its own.
+    /// The paths that a client asks for one after the other. Each client follows a service of its
+    /// own.
     pub fn paths(self, service: &str) -> Vec<String> {
         match self {
             Requests::Progress | Requests::PacedProgress => {

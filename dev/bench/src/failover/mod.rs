@@ -1,6 +1,7 @@
 //! `skep-bench failover`: lets the leader fail in each round while clients write.
 //!
-//! Each round measures how long no write was accepted, then checks that the cluster has every acknowledged write.
+//! Each round measures how long no write was accepted, then checks that the cluster has every
+//! acknowledged write.
 
 mod fault;
 mod history;
@@ -23,7 +24,8 @@ use fault::{Fault, Victims};
 use history::{Audit, History};
 use writers::Writers;
 
-/// Writes that must be acknowledged before the leader stops, and again after the next one is elected.
+/// Writes that must be acknowledged before the leader stops, and again after the next one is
+/// elected.
 const ACKNOWLEDGED_MIN: usize = 100;
 /// Interval between checks for a new leader: short, because it limits the precision.
 const LOOK_INTERVAL: Duration = Duration::from_millis(2);
@@ -34,7 +36,8 @@ pub struct Failover {
     /// Number of rounds
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Stop the leader with SIGTERM, so that it transfers leadership, instead of killing it with SIGKILL
+    /// Stop the leader with SIGTERM, so that it transfers leadership, instead of killing it with
+    /// SIGKILL
     #[arg(long)]
     graceful: bool,
     /// Unplug the leader's network cable instead of killing it (needs root)
@@ -49,7 +52,8 @@ pub struct Failover {
     /// Fail if the median pause is longer than this [default: 2s, with --graceful 300ms]
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
     bar: Option<Duration>,
-    /// Path of skepd; repeat it to compare programs in turn [default: in the folder of this program]
+    /// Path of skepd; repeat it to compare programs in turn [default: in the folder of this
+    /// program]
     #[arg(long, value_name = "PROGRAM")]
     skepd: Vec<PathBuf>,
     /// Also measure Nomad's servers with this program, which need not meet the bar (needs root)
@@ -136,7 +140,8 @@ impl Failover {
         let history = writers.stop().await?;
 
         let pause = if self.graceful {
-            // A leader accepts writes until it has transferred leadership, so the pause does not start with the signal.
+            // A leader accepts writes until it has transferred leadership, so the pause does not
+            // start with the signal.
             history.longest_pause_from(gone_at)
         } else {
             history.first_acknowledged_after(gone_at)

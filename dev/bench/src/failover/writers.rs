@@ -21,10 +21,11 @@ use crate::{
     objects::{Client, Server},
 };
 
-/// Interval between the writes of one writer: short enough to measure a pause of milliseconds, long enough to check all
-/// writes.
+/// Interval between the writes of one writer: short enough to measure a pause of milliseconds, long
+/// enough to check all writes.
 const WRITE_INTERVAL: Duration = Duration::from_millis(5);
-/// After this time without an answer, a writer tries another manager. Longer than the expected pause.
+/// After this time without an answer, a writer tries another manager. Longer than the expected
+/// pause.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
 /// Running writers.
@@ -35,7 +36,8 @@ pub struct Writers {
 }
 
 impl Writers {
-    /// Starts `count` writers, spread over the managers. The names of their objects begin with `prefix`.
+    /// Starts `count` writers, spread over the managers. The names of their objects begin with
+    /// `prefix`.
     pub fn start(managers: &[Server], count: usize, prefix: &str) -> Writers {
         let history = Arc::new(Mutex::new(History::default()));
         let stopped = Arc::new(AtomicBool::new(false));

@@ -1,9 +1,10 @@
-//! `skep-bench kv`: compares the key/value store of `examples/kv` with etcd. Both run on loopback with their logs
-//! on the same disk, and get the same load in turn, in several rounds.
+//! `skep-bench kv`: compares the key/value store of `examples/kv` with etcd. Both run on loopback
+//! with their logs on the same disk, and get the same load in turn, in several rounds.
 //!
-//! Every client has its own connection to the leader and one request in flight, as in etcd's own benchmark. `kv` speaks
-//! HTTP/1.1. etcd is measured with gRPC, its usual and cheapest protocol, and as `etcd-json` through its HTTP/1.1
-//! gateway, with the same client as `kv`. The CPU time is that of the members' processes, without the client.
+//! Every client has its own connection to the leader and one request in flight, as in etcd's own
+//! benchmark. `kv` speaks HTTP/1.1. etcd is measured with gRPC, its usual and cheapest protocol,
+//! and as `etcd-json` through its HTTP/1.1 gateway, with the same client as `kv`. The CPU time is
+//! that of the members' processes, without the client.
 
 mod clients;
 mod clusters;

@@ -81,7 +81,8 @@ impl Cluster {
         }
     }
 
-    /// The control socket of a manager that is not killed: the last that is known, or else the leader's.
+    /// The control socket of a manager that is not killed: the last that is known, or else the
+    /// leader's.
     pub fn watched_socket(&self) -> PathBuf {
         match &self.started {
             Started::Skep(cluster) => {

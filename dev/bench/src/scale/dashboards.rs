@@ -15,7 +15,8 @@ use crate::statistics::Summary;
 /// The name of the target whose leader has the dashboards.
 pub const TARGET: &str = "dashboards";
 
-/// Starts `skep dashboard` on a manager, with so many readers. Returns when each has seen the nodes.
+/// Starts `skep dashboard` on a manager, with so many readers. Returns when each has seen the
+/// nodes.
 pub fn open(socket: &Path, count: u8) -> anyhow::Result<Dashboard> {
     let skep = std::env::current_exe()?.with_file_name("skep");
     let mut dashboard = Dashboard::start(&skep, socket).with_context(|| {
@@ -32,7 +33,8 @@ pub fn open(socket: &Path, count: u8) -> anyhow::Result<Dashboard> {
     Ok(dashboard)
 }
 
-/// Compares each measurement with dashboards to the one before it, which has none. `None` if there are none.
+/// Compares each measurement with dashboards to the one before it, which has none. `None` if there
+/// are none.
 pub fn cost(measured: &[Measured]) -> Option<String> {
     // The leader is the busiest manager.
     let leader =

@@ -84,8 +84,8 @@ impl Load {
     }
 }
 
-/// Drains the managers, and starts the workers. Returns when all of them have a session. `freezing` of the workers can
-/// be frozen.
+/// Drains the managers, and starts the workers. Returns when all of them have a session. `freezing`
+/// of the workers can be frozen.
 pub async fn join_workers(
     control: &mut ControlClient<Channel>,
     nodes: usize,
@@ -186,7 +186,8 @@ pub async fn create(
     Ok(services)
 }
 
-/// Waits until managers have accepted that `count` tasks run. Asks only the workers, which costs the managers nothing.
+/// Waits until managers have accepted that `count` tasks run. Asks only the workers, which costs
+/// the managers nothing.
 pub async fn wait_for_reports(
     workers: &mut WorkerProcesses,
     count: usize,
@@ -199,7 +200,8 @@ pub async fn wait_for_reports(
     Ok(())
 }
 
-/// Waits until all tasks run: first according to the workers, then to the managers. Returns the number of running tasks.
+/// Waits until all tasks run: first according to the workers, then to the managers. Returns the
+/// number of running tasks.
 pub async fn wait(
     control: &mut ControlClient<Channel>,
     workers: &mut WorkerProcesses,

@@ -1,5 +1,5 @@
-//! One measurement: workers join, services are created, and the time is taken until all tasks run. Then come the faults,
-//! and the search for workers and tasks that were disturbed without one.
+//! One measurement: workers join, services are created, and the time is taken until all tasks run.
+//! Then come the faults, and the search for workers and tasks that were disturbed without one.
 
 use std::time::Instant;
 
@@ -99,8 +99,9 @@ struct Aftermath<'m> {
 }
 
 impl Aftermath<'_> {
-    /// Freezes workers if the load says so, and waits until the cluster has settled. Returns how often healthy workers
-    /// were lost, the tasks that were started twice, and what followed from the faults.
+    /// Freezes workers if the load says so, and waits until the cluster has settled. Returns how
+    /// often healthy workers were lost, the tasks that were started twice, and what followed from
+    /// the faults.
     async fn run(
         &mut self,
         load: &Load,

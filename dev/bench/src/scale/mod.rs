@@ -1,5 +1,5 @@
-//! `skep-bench scale`: starts services with many tasks on simulated workers, with Skep and stock managers in turn. Each
-//! measurement uses a new cluster, so that the peak memory is its own.
+//! `skep-bench scale`: starts services with many tasks on simulated workers, with Skep and stock
+//! managers in turn. Each measurement uses a new cluster, so that the peak memory is its own.
 
 pub mod cluster;
 mod dashboards;
@@ -65,7 +65,8 @@ pub struct Scale {
     /// Managers to start and measure
     #[arg(long, default_value = "skep")]
     target: Kind,
-    /// An otherwise idle running cluster to measure instead, such as skep=unix:///a.sock,pid=12,pid=34
+    /// An otherwise idle running cluster to measure instead, such as
+    /// skep=unix:///a.sock,pid=12,pid=34
     #[arg(long, value_name = "TARGET", conflicts_with = "target")]
     cluster: Vec<Target>,
     /// Number of managers
@@ -113,7 +114,8 @@ pub struct Scale {
     /// Timeout of a measurement; the report then counts the tasks that run
     #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = humantime::parse_duration)]
     limit: Duration,
-    /// Path of skepd; repeat it to compare programs in turn [default: in the folder of this program]
+    /// Path of skepd; repeat it to compare programs in turn [default: in the folder of this
+    /// program]
     #[arg(long, value_name = "PROGRAM")]
     skepd: Vec<PathBuf>,
     /// Also write all results to this file as JSON

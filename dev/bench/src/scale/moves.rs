@@ -1,4 +1,5 @@
-//! Finds tasks that were started again, from what the workers were given and what the managers have stored. Pure.
+//! Finds tasks that were started again, from what the workers were given and what the managers have
+//! stored. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 

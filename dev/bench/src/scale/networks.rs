@@ -1,4 +1,5 @@
-//! Overlay networks for the services, created before the measurement, each large enough for all tasks.
+//! Overlay networks for the services, created before the measurement, each large enough for all
+//! tasks.
 
 use std::{
     net::Ipv4Addr,
@@ -33,7 +34,8 @@ const ADDRESSES: u64 = 1 << 22;
 /// Host bits of the smallest subnet, the default size of the managers.
 const SMALLEST_BITS: u32 = 8;
 
-/// Creates `count` networks with room for `addresses` each, and waits until they are allocated. Returns their IDs.
+/// Creates `count` networks with room for `addresses` each, and waits until they are allocated.
+/// Returns their IDs.
 pub async fn create(
     control: &mut ControlClient<Channel>,
     count: usize,
@@ -92,8 +94,8 @@ pub async fn remove(control: &mut ControlClient<Channel>, ids: Vec<String>) -> a
     Ok(())
 }
 
-/// Adjacent subnets with at least twice as many addresses as needed: managers allocate in order, so that released
-/// addresses are reused late.
+/// Adjacent subnets with at least twice as many addresses as needed: managers allocate in order, so
+/// that released addresses are reused late.
 fn subnets(count: usize, addresses: usize) -> anyhow::Result<Vec<String>> {
     let needed = (addresses as u64).saturating_mul(2).max(1 << SMALLEST_BITS);
     let size = needed.checked_next_power_of_two().unwrap_or(u64::MAX);

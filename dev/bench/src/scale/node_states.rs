@@ -74,7 +74,8 @@ impl StateRecord {
         (of(&self.unknown), of(&self.down))
     }
 
-    /// How often workers without a fault became DOWN or UNKNOWN. A new leader may not know workers yet.
+    /// How often workers without a fault became DOWN or UNKNOWN. A new leader may not know workers
+    /// yet.
     pub fn lost(&self, frozen: &BTreeSet<String>, new_leader: bool) -> usize {
         let unknown = self.unknown.iter().filter(|_| !new_leader);
         let healthy = self.down.iter().chain(unknown).filter(|(node, _)| !frozen.contains(*node));

@@ -1,5 +1,5 @@
-//! What the simulated workers experience: registrations, heartbeats, the tasks that they are given, and when managers
-//! accept that a task runs.
+//! What the simulated workers experience: registrations, heartbeats, the tasks that they are given,
+//! and when managers accept that a task runs.
 
 use std::{
     collections::HashMap,

@@ -16,7 +16,8 @@ use super::{
     workers::{Answer, JoinOptions, Request},
 };
 
-/// All simulated workers. Those that will freeze have a process of their own. Dropping this kills the processes.
+/// All simulated workers. Those that will freeze have a process of their own. Dropping this kills
+/// the processes.
 pub struct WorkerProcesses {
     steady: WorkerProcess,
     freezing: Option<WorkerProcess>,
@@ -24,7 +25,8 @@ pub struct WorkerProcesses {
 }
 
 impl WorkerProcesses {
-    /// Starts them, and waits until all workers have a session. `freezing` of the workers can be frozen. Blocks.
+    /// Starts them, and waits until all workers have a session. `freezing` of the workers can be
+    /// frozen. Blocks.
     pub fn start(options: &JoinOptions, freezing: usize) -> anyhow::Result<WorkerProcesses> {
         let start = Instant::now();
         let nodes = options.nodes.checked_sub(freezing).filter(|steady| *steady > 0);
@@ -62,7 +64,8 @@ impl WorkerProcesses {
         self.freezing.iter().flat_map(|process| process.nodes.iter().cloned()).collect()
     }
 
-    /// Stops the processes of the workers that can be frozen, or lets them go on. Their connections stay open.
+    /// Stops the processes of the workers that can be frozen, or lets them go on. Their connections
+    /// stay open.
     pub fn set_frozen(&self, frozen: bool) -> anyhow::Result<()> {
         let signal = if frozen { Signal::STOP } else { Signal::CONT };
         if let Some(process) = &self.freezing {

@@ -1,5 +1,5 @@
-//! The process of the simulated workers. It reads requests from standard input and answers on standard output. It is a
-//! separate process, so that the CPU time of the workers can be measured.
+//! The process of the simulated workers. It reads requests from standard input and answers on
+//! standard output. It is a separate process, so that the CPU time of the workers can be measured.
 
 use std::{
     io::{BufRead as _, Write as _},

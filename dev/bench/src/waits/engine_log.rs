@@ -1,7 +1,8 @@
-//! Splits a wait into the time of the engines and that of the control plane, by the engines' debug logs.
+//! Splits a wait into the time of the engines and that of the control plane, by the engines' debug
+//! logs.
 //!
-//! An engine works on a task from an assignment until the task is in the state that was asked for. The time in which no engine
-//! works is the control plane's, and each such gap is a step.
+//! An engine works on a task from an assignment until the task is in the state that was asked for.
+//! The time in which no engine works is the control plane's, and each such gap is a step.
 
 use std::collections::HashMap;
 
@@ -23,13 +24,14 @@ pub struct Wait {
     pub longest_step_ms: f64,
 }
 
-/// The wait since `start`. An engine also works until its first line with the text `begins_with`, such as the end of its boot.
-/// `None` if no task has started.
+/// The wait since `start`. An engine also works until its first line with the text `begins_with`,
+/// such as the end of its boot. `None` if no task has started.
 pub fn wait(logs: &[String], start: Timestamp, begins_with: Option<&str>) -> Option<Wait> {
     let (mut work, mut end) = (Vec::new(), None);
     for log in logs {
         let (mut tasks, mut marker) = (HashMap::new(), begins_with);
-        // A stock manager writes into the same log, and repeats each change of state when it stores it.
+        // A stock manager writes into the same log, and repeats each change of state when it stores
+        // it.
         for line in log.lines().filter(|line| !line.contains(STORED_BY_MANAGER)) {
             let time = field(line, "time=").and_then(|time| time.parse::<Timestamp>().ok());
             let Some(at) = time

@@ -1,5 +1,5 @@
-//! `skep-bench waits`: what the operator of a small swarm waits for, on three real engines that are all managers. Skep and stock
-//! Docker get the same commands, from Docker's client.
+//! `skep-bench waits`: what the operator of a small swarm waits for, on three real engines that are
+//! all managers. Skep and stock Docker get the same commands, from Docker's client.
 
 mod engine_log;
 mod swarm;

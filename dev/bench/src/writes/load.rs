@@ -66,8 +66,8 @@ impl Measured {
 }
 
 impl Load<'_> {
-    /// Writes for `window`, then removes the objects. A failed create ends the measurement: the rate of an overloaded
-    /// cluster means nothing.
+    /// Writes for `window`, then removes the objects. A failed create ends the measurement: the
+    /// rate of an overloaded cluster means nothing.
     pub async fn run(&self, writers: usize, window: Duration) -> anyhow::Result<Measured> {
         let run: Arc<str> = format!("bench-{:08x}", rand::rng().random::<u32>()).into();
         let data: Bytes = vec![b'x'; self.payload_bytes].into();

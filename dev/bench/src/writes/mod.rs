@@ -1,5 +1,5 @@
-//! `skep-bench writes`: runs the same load on each target in turn, in several rounds, so that noise affects all targets
-//! alike.
+//! `skep-bench writes`: runs the same load on each target in turn, in several rounds, so that noise
+//! affects all targets alike.
 
 mod load;
 mod report;
@@ -45,13 +45,16 @@ pub struct Writes {
     /// Path of nomad
     #[arg(long, value_name = "PROGRAM", default_value = "nomad")]
     nomad: PathBuf,
-    /// Write to skepd through Docker's Engine API over HTTP, with a connection for each writer, instead of gRPC
+    /// Write to skepd through Docker's Engine API over HTTP, with a connection for each writer,
+    /// instead of gRPC
     #[arg(long, requires = "self_cluster", conflicts_with_all = ["target", "users", "docker_cluster"])]
     http: bool,
-    /// Path of skepd; repeat it to compare programs in turn [default: in the folder of this program]
+    /// Path of skepd; repeat it to compare programs in turn [default: in the folder of this
+    /// program]
     #[arg(long, value_name = "PROGRAM")]
     skepd: Vec<PathBuf>,
-    /// Start another cluster with this many users and an audit log, as targets "audited" (root writes) and "deployer"
+    /// Start another cluster with this many users and an audit log, as targets "audited" (root
+    /// writes) and "deployer"
     #[arg(long, value_name = "NUMBER", requires = "self_cluster")]
     users: Option<u16>,
     /// Managers that the writers use, in clusters started by this command

@@ -1,4 +1,5 @@
-//! A backup file. Encryption protects its content from mutations, so an input that is no backup counts as the content.
+//! A backup file. Encryption protects its content from mutations, so an input that is no backup
+//! counts as the content.
 
 use std::io::Write as _;
 

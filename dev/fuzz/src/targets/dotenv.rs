@@ -1,4 +1,5 @@
-//! A file of variables in any encoding: as `.env`, as `env_file` in both formats, and for `--env-file`.
+//! A file of variables in any encoding: as `.env`, as `env_file` in both formats, and for
+//! `--env-file`.
 
 use std::fs;
 

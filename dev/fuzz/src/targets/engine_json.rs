@@ -30,7 +30,8 @@ pub fn run(input: &[u8]) -> bool {
     accepted.contains(&true)
 }
 
-/// A client can send back what it was shown, and is then shown the same. Some fields are never shown, such as keys.
+/// A client can send back what it was shown, and is then shown the same. Some fields are never
+/// shown, such as keys.
 fn check<Shape: DeserializeOwned, Spec: TryFrom<Shape, Error: Debug>>(
     input: &[u8],
     show: fn(&Spec) -> String,

@@ -1,7 +1,7 @@
 //! A connection to the workers' HTTP/2 server, with HPACK.
 //!
-//! An input is the size of a read (1 byte), and frames with a short header: type, flags, stream and length, one byte each.
-//! So a mutation rarely shifts all later frames.
+//! An input is the size of a read (1 byte), and frames with a short header: type, flags, stream and
+//! length, one byte each. So a mutation rarely shifts all later frames.
 
 use std::{future::ready, sync::LazyLock, time::Duration};
 
@@ -68,7 +68,8 @@ fn expand(mut frames: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Answers with the body, and then the headers as trailers. Never answers a GET, nor reads its body.
+/// Answers with the body, and then the headers as trailers. Never answers a GET, nor reads its
+/// body.
 fn echo(request: Request<Body>) -> ResponseFuture {
     if request.method() == http::Method::GET {
         return std::future::pending().map(move |()| Response::new(request.into_body())).boxed();

@@ -1,5 +1,5 @@
-//! PEM, certificates, requests, keys, the key file and tokens. Base64 would hide DER from the fuzzer, so an input that begins
-//! like DER is wrapped in each kind of block.
+//! PEM, certificates, requests, keys, the key file and tokens. Base64 would hide DER from the
+//! fuzzer, so an input that begins like DER is wrapped in each kind of block.
 
 use std::{
     fs,

@@ -1,4 +1,5 @@
-//! The files of a raft log. Their frames are encrypted, so an input is a list of edits to a valid log.
+//! The files of a raft log. Their frames are encrypted, so an input is a list of edits to a valid
+//! log.
 //!
 //! An edit is the file (1 byte), the operation (1), an offset (2) and an argument (8).
 
@@ -43,8 +44,8 @@ static FILES: LazyLock<Vec<(String, Vec<u8>)>> = LazyLock::new(|| {
     files
 });
 
-/// A log that opens has only what was written, and can be appended to. It has all of it unless the witness of the last write
-/// was changed too.
+/// A log that opens has only what was written, and can be appended to. It has all of it unless the
+/// witness of the last write was changed too.
 pub fn run(input: &[u8]) -> bool {
     let mut files = FILES.clone();
     for [file, operation, low, high, argument @ ..] in input.as_chunks::<EDIT_BYTES>().0 {

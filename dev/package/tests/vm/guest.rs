@@ -1,4 +1,5 @@
-//! QEMU guests on a bridge in a network namespace, controlled over SSH. They have no route to anything else.
+//! QEMU guests on a bridge in a network namespace, controlled over SSH. They have no route to
+//! anything else.
 
 use std::{
     cell::Cell,
@@ -61,7 +62,8 @@ impl Lab {
         }
     }
 
-    /// Starts a guest at 192.0.2.`number`, without waiting for it. Its writes do not change the image.
+    /// Starts a guest at 192.0.2.`number`, without waiting for it. Its writes do not change the
+    /// image.
     pub fn start(&self, name: &'static str, number: u8) -> Guest<'_> {
         let (addr, lab) = (format!("192.0.2.{number}"), self.name);
         let script = format!(

@@ -1,4 +1,5 @@
-//! The Debian package in virtual machines with systemd, Docker Engine 26, IPVS and IPsec: `cargo vm-test`.
+//! The Debian package in virtual machines with systemd, Docker Engine 26, IPVS and IPsec:
+//! `cargo vm-test`.
 
 mod guest;
 #[path = "../support/mod.rs"]
@@ -11,7 +12,8 @@ use skep_testkit::requirements::missing;
 use crate::guest::Guest;
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/vm");
-/// A slow engine repeats its request for a certificate, which leaves nodes without a name, also with a stock manager.
+/// A slow engine repeats its request for a certificate, which leaves nodes without a name, also
+/// with a stock manager.
 const NODES: &str =
     "docker node ls --format '{{.Hostname}}:{{.Status}}:{{.ManagerStatus}}' | grep -v ^: | xargs";
 const SOCKET_INODE: &str = "stat -c '%i %w' /run/skep/docker.sock";

@@ -1,5 +1,6 @@
-//! The autoscaler does not flap. The load falls once and is otherwise only noisy, so the service never grows after it has shrunk,
-//! and shrinks no sooner than five minutes after it has grown. Each step is recorded, and replaces no task.
+//! The autoscaler does not flap. The load falls once and is otherwise only noisy, so the service
+//! never grows after it has shrunk, and shrinks no sooner than five minutes after it has grown.
+//! Each step is recorded, and replaces no task.
 
 use std::time::Duration;
 

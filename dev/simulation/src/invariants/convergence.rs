@@ -1,4 +1,5 @@
-//! After the faults have ended, the swarm reaches its desired state. The errors say what is missing.
+//! After the faults have ended, the swarm reaches its desired state. The errors say what is
+//! missing.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -119,7 +120,8 @@ fn check_service(tables: &Tables, workers: &[&Node], service: &Service) -> Resul
         }
     }
     let update = service.update_status.as_ref().map(|status| status.state());
-    // A task without a node holds up its update and its move, and a paused update waits for the operator.
+    // A task without a node holds up its update and its move, and a paused update waits for the
+    // operator.
     let may_be_mixed =
         waits_for_room || matches!(update, Some(UpdateState::Paused | UpdateState::RollbackPaused));
     let wanted: Vec<&Task> = tasks.iter().copied().filter(|task| is_wanted(task)).collect();

@@ -1,4 +1,5 @@
-//! No acknowledged write is lost. A restore loses only what was acknowledged after its backup began.
+//! No acknowledged write is lost. A restore loses only what was acknowledged after its backup
+//! began.
 
 use skep_proto::swarmkit::{Config, Node, Service, Task};
 use skep_store::Object;

@@ -1,7 +1,8 @@
-//! Each completion of a job has one task at a time, and none once it is done. That the job reaches its count is part of
-//! [`convergence`](super::convergence).
+//! Each completion of a job has one task at a time, and none once it is done. That the job reaches
+//! its count is part of [`convergence`](super::convergence).
 //!
-//! A task that was given up with its node may complete all the same, also after its replacement has started.
+//! A task that was given up with its node may complete all the same, also after its replacement has
+//! started.
 
 use std::collections::BTreeSet;
 

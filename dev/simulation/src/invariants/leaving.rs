@@ -1,5 +1,5 @@
-//! A worker stops a task with a drain delay only when clients have seen it as stopped for that time, unless its service was
-//! removed or its node lost.
+//! A worker stops a task with a drain delay only when clients have seen it as stopped for that
+//! time, unless its service was removed or its node lost.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -1,7 +1,9 @@
-//! A worker that runs and has a working network is never declared down, whatever happens to the processes, disks and
-//! clocks of a minority of the managers, or to one link between managers. Its tasks would be restarted for nothing.
+//! A worker that runs and has a working network is never declared down, whatever happens to the
+//! processes, disks and clocks of a minority of the managers, or to one link between managers. Its
+//! tasks would be restarted for nothing.
 //!
-//! A worker tries the managers that it knows at random, with a growing delay. If most are gone, that can take any time.
+//! A worker tries the managers that it knows at random, with a growing delay. If most are gone,
+//! that can take any time.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,12 +13,14 @@ use super::change::Change;
 use crate::Violation;
 use crate::world::{HostId, World};
 
-/// How long after a fault a worker may be declared down: its TCP timeout, its backoff, and the leader's grace.
+/// How long after a fault a worker may be declared down: its TCP timeout, its backoff, and the
+/// leader's grace.
 const RECOVERY_TIME: Duration = Duration::from_secs(45);
 
 #[derive(Default)]
 pub struct Liveness {
-    /// When each worker last had a fault of its own, the network had one, or too many managers were gone.
+    /// When each worker last had a fault of its own, the network had one, or too many managers were
+    /// gone.
     last_fault: BTreeMap<HostId, Duration>,
     /// When each daemon last ran a manager.
     last_managed: BTreeMap<HostId, Duration>,

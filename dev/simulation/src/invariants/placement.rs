@@ -1,4 +1,5 @@
-//! A task is assigned to a node that meets its constraints, and reservations never exceed a node's memory.
+//! A task is assigned to a node that meets its constraints, and reservations never exceed a node's
+//! memory.
 
 use skep_objects::task::{is_on_worker, is_wanted};
 use skep_proto::swarmkit::{Node, Task, TaskState, port_config::PublishMode};

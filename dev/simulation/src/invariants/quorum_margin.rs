@@ -1,5 +1,5 @@
-//! A leader does not claim to tolerate more failures than it does, once it has had the time to notice a fault. That it
-//! claims no less is part of [`convergence`](super::convergence).
+//! A leader does not claim to tolerate more failures than it does, once it has had the time to
+//! notice a fault. That it claims no less is part of [`convergence`](super::convergence).
 
 use std::{collections::BTreeMap, time::Duration};
 

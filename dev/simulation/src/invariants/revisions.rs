@@ -1,4 +1,5 @@
-//! Each spec that is replaced becomes a revision, and scaling does not. At most ten are kept, with the last that worked.
+//! Each spec that is replaced becomes a revision, and scaling does not. At most ten are kept, with
+//! the last that worked.
 
 use skep_proto::{
     skep::ServiceRevision,

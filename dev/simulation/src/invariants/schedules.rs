@@ -1,4 +1,5 @@
-//! Each due time of a scheduled job is handled exactly once and not early, and each of its tasks belongs to a recorded run.
+//! Each due time of a scheduled job is handled exactly once and not early, and each of its tasks
+//! belongs to a recorded run.
 
 use std::collections::BTreeMap;
 

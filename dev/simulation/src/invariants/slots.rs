@@ -1,6 +1,7 @@
 //! A slot runs one task at a time, or two if its service is updated start-first.
 //!
-//! With stop-first, a task that is told to stop still counts, unless its node was lost: nobody can know when that one stops.
+//! With stop-first, a task that is told to stop still counts, unless its node was lost: nobody can
+//! know when that one stops.
 
 use std::collections::{BTreeMap, BTreeSet};
 

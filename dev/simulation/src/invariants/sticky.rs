@@ -1,5 +1,5 @@
-//! A sticky slot gets no other node until the operator releases it. With stop-first it has one task at a time on that node,
-//! also after the node was lost.
+//! A sticky slot gets no other node until the operator releases it. With stop-first it has one task
+//! at a time on that node, also after the node was lost.
 
 use std::collections::BTreeMap;
 

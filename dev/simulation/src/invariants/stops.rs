@@ -44,8 +44,8 @@ pub fn check(change: &Change) -> Result<(), Violation> {
     Ok(())
 }
 
-/// A node can be marked as down and as ready within one step, when both writes have waited for a disk. It is then the same
-/// but for its version.
+/// A node can be marked as down and as ready within one step, when both writes have waited for a
+/// disk. It is then the same but for its version.
 fn may_have_been_down(change: &Change, task: &Task) -> bool {
     let mut written = change.of::<Node>().filter_map(|(old, new)| old.zip(new));
     written
@@ -87,8 +87,8 @@ fn must_leave(node: &Node, task: &Task) -> bool {
         || !meets_constraints(node, task)
 }
 
-/// Whether it moves to rebalance, or was to replace a task whose move is given up. A move from a node that is not emptied any
-/// more is no reason.
+/// Whether it moves to rebalance, or was to replace a task whose move is given up. A move from a
+/// node that is not emptied any more is no reason.
 fn is_moving(tables: &Tables, task: &Task) -> bool {
     let task = tables.get_text::<Task>(&task.id).map_or(task, |task| task);
     let is_other_in_slot = |other: &Task| {

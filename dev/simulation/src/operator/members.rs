@@ -1,7 +1,7 @@
 //! Operations on the members of the swarm: joins, role changes, reinstallation, backup and restore.
 //!
-//! The operator follows the manual: it wipes a manager only while the others are a quorum, and changes no role until that
-//! manager is replaced.
+//! The operator follows the manual: it wipes a manager only while the others are a quorum, and
+//! changes no role until that manager is replaced.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -125,7 +125,8 @@ impl Members {
         })
     }
 
-    /// Demotes and then removes the nodes of wiped machines and of failed joins, and those of lost workers if asked to.
+    /// Demotes and then removes the nodes of wiped machines and of failed joins, and those of lost
+    /// workers if asked to.
     pub fn remove_stale_nodes(&self, world: &World, tables: &Tables, with_lost: bool) -> Vec<Call> {
         let all_have_joined = world.machines.iter().all(|machine| machine.node_id().is_some());
         let kept = world.machines.iter().filter(|machine| !(machine.is_lost && with_lost));
@@ -144,7 +145,8 @@ impl Members {
         tables.all::<Node>().filter(|node| is_stale(&node.id)).map(remove).collect()
     }
 
-    /// Gives a random daemon this role. The first stays a manager, so that each node always knows one.
+    /// Gives a random daemon this role. The first stays a manager, so that each node always knows
+    /// one.
     pub fn set_role(&mut self, role: NodeRole, world: &World, rng: &mut StdRng) -> Option<Call> {
         let tables = world.committed().filter(|tables| !self.is_replacing(world, tables))?;
         let nodes = world
@@ -193,7 +195,8 @@ impl Members {
         Some(())
     }
 
-    /// Takes a backup. With one, wipes all daemons, so that the first restores it. That happens once.
+    /// Takes a backup. With one, wipes all daemons, so that the first restores it. That happens
+    /// once.
     pub fn back_up_or_restore(
         &mut self,
         world: &mut World,
@@ -226,7 +229,8 @@ impl Members {
     }
 }
 
-/// Whether all nodes know the first daemon as a manager. One that knows only former managers cannot return by itself.
+/// Whether all nodes know the first daemon as a manager. One that knows only former managers cannot
+/// return by itself.
 fn is_first_known(world: &World) -> bool {
     let mut others = world.machines.iter().skip(1).filter(|machine| !machine.is_lost);
     others.all(|machine| machine.known_managers().is_some_and(|all| all.contains(&manager_addr(0))))

@@ -1,4 +1,5 @@
-//! A random operator. It forms the swarm, changes it at random times, and repairs what the manual leaves to people.
+//! A random operator. It forms the swarm, changes it at random times, and repairs what the manual
+//! leaves to people.
 
 mod calls;
 mod features;
@@ -137,8 +138,8 @@ impl Operator {
             Phase::Random { next: world.now() + interval(&mut self.rng, self.mean_interval) };
     }
 
-    /// Ends the random operations. Activates all workers, removes lost ones, replaces images that fail, and ends what waits
-    /// for the operator.
+    /// Ends the random operations. Activates all workers, removes lost ones, replaces images that
+    /// fail, and ends what waits for the operator.
     pub fn repair(&mut self) {
         self.phase = Phase::Repair;
     }

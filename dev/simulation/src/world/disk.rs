@@ -1,5 +1,5 @@
-//! The disk under a manager's raft log. The files are real; this decides how long operations take, and what a power
-//! failure leaves of one.
+//! The disk under a manager's raft log. The files are real; this decides how long operations take,
+//! and what a power failure leaves of one.
 
 use std::{
     collections::BTreeMap,
@@ -113,8 +113,8 @@ fn read(folder: &Path) -> Files {
     entries.filter_map(file).collect()
 }
 
-/// Takes an append back but for its first bytes. An operation that has replaced files is kept: the simulation of the raft
-/// crate covers those.
+/// Takes an append back but for its first bytes. An operation that has replaced files is kept: the
+/// simulation of the raft crate covers those.
 fn undo_append(before: &Files, after: &Files, kept_bytes: usize) {
     let inodes = |files: &Files| files.values().map(|(inode, _)| *inode).collect::<Vec<_>>();
     if inodes(before) != inodes(after) {

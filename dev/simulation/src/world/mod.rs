@@ -1,7 +1,8 @@
 //! The machines of a swarm, and the time.
 //!
-//! Each machine has a paused tokio runtime. A step runs all of them to the same time, one after the other, and then delivers
-//! what they have sent. So a kill drops exactly the tasks of one process, and a stall just leaves a machine out.
+//! Each machine has a paused tokio runtime. A step runs all of them to the same time, one after the
+//! other, and then delivers what they have sent. So a kill drops exactly the tasks of one process,
+//! and a stall just leaves a machine out.
 
 pub mod daemon;
 pub mod disk;
@@ -26,7 +27,8 @@ use crate::{Plan, Violation, timeline};
 
 /// The length of a step while packets are underway.
 const BUSY_STEP: Duration = Duration::from_millis(1);
-/// The length of other steps. What is sent during one arrives at its end, which is like a slower link.
+/// The length of other steps. What is sent during one arrives at its end, which is like a slower
+/// link.
 const IDLE_STEP: Duration = Duration::from_millis(20);
 
 /// The index of a machine. The daemons come first.

@@ -1,7 +1,8 @@
 //! Connections between the machines, as applications see TCP.
 //!
-//! Data arrives in order or not at all. Over a broken link it is retransmitted with a growing delay, and a connection that
-//! has been broken for [`UNACKED_MAX`] fails at both ends. Only [`Network::deliver`] moves data between machines.
+//! Data arrives in order or not at all. Over a broken link it is retransmitted with a growing
+//! delay, and a connection that has been broken for [`UNACKED_MAX`] fails at both ends. Only
+//! [`Network::deliver`] moves data between machines.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -340,7 +341,8 @@ impl Network {
         self.sending.insert(id);
     }
 
-    /// Fails connections whose data or keepalive probes are not acknowledged, and forgets closed ones.
+    /// Fails connections whose data or keepalive probes are not acknowledged, and forgets closed
+    /// ones.
     fn time_out(&mut self, now: Duration) {
         self.sockets.retain(|_, socket| !(socket.is_closed && socket.outbox.is_empty()));
         let ids: Vec<SocketId> = self.sockets.keys().copied().collect();

@@ -1,4 +1,5 @@
-//! A worker on a simulated machine: the product's agent with simulated tasks, in the place of a Docker Engine.
+//! A worker on a simulated machine: the product's agent with simulated tasks, in the place of a
+//! Docker Engine.
 
 use std::sync::{Arc, OnceLock};
 

@@ -1,5 +1,5 @@
-//! Lists containers by the engine's API. Tests poll for them, and each `docker` process would cost far more CPU time than
-//! the answer.
+//! Lists containers by the engine's API. Tests poll for them, and each `docker` process would cost
+//! far more CPU time than the answer.
 
 use std::{
     io::{self, Read as _, Write as _},

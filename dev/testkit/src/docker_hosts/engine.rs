@@ -1,4 +1,5 @@
-//! A Docker Engine with default paths, on a host with its own mounts, network, host name and processes.
+//! A Docker Engine with default paths, on a host with its own mounts, network, host name and
+//! processes.
 
 use std::{
     ffi::OsStr,
@@ -19,8 +20,9 @@ use crate::{command::run, log_tail::log_tail, network::NetworkHost, wait::until_
 /// Timeout for the start of an engine, which takes about 5 s on an idle machine.
 const UP_LIMIT: Duration = Duration::from_secs(60);
 
-/// The first process of a host. `/run` and `/var/lib` are the host's own, and mounts are shared as under systemd. DNS
-/// lookups fail at once, so that nothing waits for a registry. The shell then reaps orphans.
+/// The first process of a host. `/run` and `/var/lib` are the host's own, and mounts are shared as
+/// under systemd. DNS lookups fail at once, so that nothing waits for a registry. The shell then
+/// reaps orphans.
 const INIT: &str = r#"
 hostname "$1"
 mount --bind "$2/resolv.conf" /etc/resolv.conf
@@ -127,8 +129,8 @@ impl DockerHost {
         containers::list(&self.socket(), label, all)
     }
 
-    /// Imports a busybox image with this name, and returns its ID. Use the ID in services: for a name, the engine would
-    /// contact a registry.
+    /// Imports a busybox image with this name, and returns its ID. Use the ID in services: for a
+    /// name, the engine would contact a registry.
     pub fn import_busybox(&self, name: &str) -> Result<String, HostsError> {
         image::import_busybox(self.docker_command(), &self.dir.join("image"), name)
     }
@@ -166,7 +168,8 @@ impl DockerHost {
         Ok(())
     }
 
-    /// A command that runs `program` in all namespaces of the host. Panics if the host is not running.
+    /// A command that runs `program` in all namespaces of the host. Panics if the host is not
+    /// running.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let init = self.processes().init.as_ref().expect("the host is running").pid();
         let mut command = Command::new("nsenter");
@@ -194,13 +197,14 @@ impl DockerHost {
         })
     }
 
-    /// The network namespace from which the engine sends requests for published ports to containers. It exists while
-    /// the engine runs and is part of a swarm.
+    /// The network namespace from which the engine sends requests for published ports to
+    /// containers. It exists while the engine runs and is part of a swarm.
     pub fn ingress_namespace(&self) -> Option<PathBuf> {
         Some(format!("/proc/{}/root/run/docker/netns/ingress_sbox", self.pid()?).into())
     }
 
-    /// Stops the engine with SIGTERM, and waits until it has exited. Other processes of the host continue.
+    /// Stops the engine with SIGTERM, and waits until it has exited. Other processes of the host
+    /// continue.
     pub fn stop(&self) -> Result<(), HostsError> {
         self.thaw();
         self.processes().engine.take().map_or(Ok(()), HostProcess::stop)
@@ -212,7 +216,8 @@ impl DockerHost {
         Ok(())
     }
 
-    /// Freezes the engine with SIGSTOP while its containers keep running: to others it looks like a network failure.
+    /// Freezes the engine with SIGSTOP while its containers keep running: to others it looks like a
+    /// network failure.
     pub fn freeze(&self) {
         self.set_frozen(true);
     }

@@ -1,7 +1,8 @@
-//! Several Docker hosts on one machine: stock Docker Engines in separate network namespaces on one bridge.
+//! Several Docker hosts on one machine: stock Docker Engines in separate network namespaces on one
+//! bridge.
 //!
-//! Needs root, Docker's daemon, iproute2 and util-linux; [`missing`] reports what is missing, so that a test can be
-//! skipped. All calls block: use a blocking thread, or a multi-threaded runtime.
+//! Needs root, Docker's daemon, iproute2 and util-linux; [`missing`] reports what is missing, so
+//! that a test can be skipped. All calls block: use a blocking thread, or a multi-threaded runtime.
 
 mod containers;
 mod engine;
@@ -66,7 +67,8 @@ pub fn skipped() -> bool {
     requirements::skipped(missing())
 }
 
-/// Hosts on one bridge. They are stopped when this is dropped, and when this process ends in any way.
+/// Hosts on one bridge. They are stopped when this is dropped, and when this process ends in any
+/// way.
 pub struct DockerHosts {
     hosts: Vec<DockerHost>,
     // Dropped after the hosts, because it removes their network.
@@ -80,7 +82,8 @@ impl DockerHosts {
         DockerHosts::start_with(&vec![&[] as &[&str]; count.into()])
     }
 
-    /// Like [`start`](Self::start), with additional arguments for each `dockerd`, such as `--label zone=a`.
+    /// Like [`start`](Self::start), with additional arguments for each `dockerd`, such as
+    /// `--label zone=a`.
     pub fn start_with(arguments: &[&[&str]]) -> Result<DockerHosts, HostsError> {
         let path = std::env::temp_dir();
         let dir = tempfile::Builder::new().prefix("skep-hosts-").tempdir();

@@ -1,4 +1,5 @@
-//! A process in another PID namespace. `unshare` and `nsenter` fork to get there, so signals must go to their child.
+//! A process in another PID namespace. `unshare` and `nsenter` fork to get there, so signals must
+//! go to their child.
 
 use std::{
     fs::{self, File},
@@ -16,7 +17,8 @@ use crate::{
     wait::{NotInTime, until_blocking},
 };
 
-/// Timeout for a process to start or exit. An engine first stops its containers, with 10 s for each.
+/// Timeout for a process to start or exit. An engine first stops its containers, with 10 s for
+/// each.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A process on a host. Dropping it kills the process.

@@ -1,4 +1,5 @@
-//! Messages in which every field is set, made from their descriptors: a field that is added to a `.proto` is in them.
+//! Messages in which every field is set, made from their descriptors: a field that is added to a
+//! `.proto` is in them.
 
 use std::{sync::LazyLock, time::SystemTime};
 
@@ -45,7 +46,8 @@ pub fn leaves(message: &MessageDescriptor) -> Vec<Path> {
     leaves
 }
 
-/// The beginning of the way, up to the last field that is only there if something else of a choice is not.
+/// The beginning of the way, up to the last field that is only there if something else of a choice
+/// is not.
 pub fn last_choice(path: &[FieldDescriptor]) -> &[FieldDescriptor] {
     let is_other = |field: &FieldDescriptor| {
         field

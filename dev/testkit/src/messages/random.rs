@@ -7,7 +7,8 @@ use prost_reflect::{
 use rand::{Rng as _, rngs::StdRng};
 use skep_proto::engine::{PluginPrivilege, PluginSpec};
 
-/// Fields that are never set, by the message or the field around them, and why Docker's API does not carry them.
+/// Fields that are never set, by the message or the field around them, and why Docker's API does
+/// not carry them.
 const NEVER: &[(&str, &str)] = &[
     ("Annotations.indices", "of the store's own indexes"),
     ("TaskSpec.resource_references", "names once more what the container refers to"),
@@ -22,7 +23,8 @@ const NEVER: &[(&str, &str)] = &[
     ("SecretSpec.data", "goes in and is never shown"),
 ];
 
-/// Fields and choices that are always set, and why Docker's API has no way to say that they are not.
+/// Fields and choices that are always set, and why Docker's API has no way to say that they are
+/// not.
 const ALWAYS: &[(&str, &str)] = &[
     ("annotations", "beside the other fields"),
     ("ServiceSpec.task", "a template without fields is one"),

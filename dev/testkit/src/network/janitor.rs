@@ -1,5 +1,6 @@
-//! Cleans up with a shell that waits for the end of its standard input, which this process holds open. So the hosts are
-//! removed when they are dropped, and also when this process panics, is interrupted or is killed.
+//! Cleans up with a shell that waits for the end of its standard input, which this process holds
+//! open. So the hosts are removed when they are dropped, and also when this process panics, is
+//! interrupted or is killed.
 
 use std::{
     os::unix::process::CommandExt as _,
@@ -10,9 +11,10 @@ use std::{
 use super::NetworkError;
 use crate::command::CommandError;
 
-/// Kills all processes in the namespaces of the set, then removes the namespaces, control groups and files. Arguments:
-/// the prefix of the namespaces, and the folder if there is one. The namespaces were created for the set, so all their
-/// processes belong to it. Containers end with the first process of their host.
+/// Kills all processes in the namespaces of the set, then removes the namespaces, control groups
+/// and files. Arguments: the prefix of the namespaces, and the folder if there is one. The
+/// namespaces were created for the set, so all their processes belong to it. Containers end with
+/// the first process of their host.
 const SCRIPT: &str = r#"
 trap '' HUP INT TERM
 cat > /dev/null

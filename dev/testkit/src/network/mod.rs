@@ -1,4 +1,5 @@
-//! Network namespaces on one bridge, for Docker Engines and `skepd` processes, and network faults between them.
+//! Network namespaces on one bridge, for Docker Engines and `skepd` processes, and network faults
+//! between them.
 //!
 //! Needs root, iproute2, iptables and util-linux; [`skipped`] is for tests that need nothing else.
 

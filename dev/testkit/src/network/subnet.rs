@@ -7,15 +7,16 @@ use rand::Rng as _;
 use super::{NetworkError, janitor::Janitor};
 use crate::command::run;
 
-/// The subnets are 10.77.1.0/24 to 10.77.250.0/24. A set claims one by creating its first namespace.
+/// The subnets are 10.77.1.0/24 to 10.77.250.0/24. A set claims one by creating its first
+/// namespace.
 const SUBNETS: u8 = 250;
 /// The last byte of the bridge's address.
 const BRIDGE_HOST: u8 = 1;
 /// The last byte of this process's address.
 const LOCAL_HOST: u8 = 254;
 
-/// A subnet with its bridge. It is removed with all its processes when this is dropped, and when this process ends in
-/// any way.
+/// A subnet with its bridge. It is removed with all its processes when this is dropped, and when
+/// this process ends in any way.
 pub struct Subnet {
     number: u8,
     name: String,

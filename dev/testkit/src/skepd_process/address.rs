@@ -1,7 +1,7 @@
 //! Chooses a random loopback address and a free port for each daemon.
 //!
-//! On Linux, all of 127.0.0.0/8 is loopback. A free port of 127.0.0.1 may be taken by an outgoing connection before the
-//! daemon uses it; on an address of its own it stays free.
+//! On Linux, all of 127.0.0.0/8 is loopback. A free port of 127.0.0.1 may be taken by an outgoing
+//! connection before the daemon uses it; on an address of its own it stays free.
 
 use std::{
     io,

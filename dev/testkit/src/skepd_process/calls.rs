@@ -104,7 +104,8 @@ impl Skepd {
         .await
     }
 
-    /// Waits until `count` nodes are ready, `managers` of them are managers, and one of those is the leader.
+    /// Waits until `count` nodes are ready, `managers` of them are managers, and one of those is
+    /// the leader.
     pub async fn wait_until_ready(
         &self,
         count: usize,

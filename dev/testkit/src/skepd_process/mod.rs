@@ -1,7 +1,7 @@
 //! `skepd` processes for tests: start, status, stop and kill.
 //!
-//! Each daemon has its own folder and loopback address, so that parallel tests do not interfere. It is killed when it
-//! is dropped; during a panic, the end of its log is printed.
+//! Each daemon has its own folder and loopback address, so that parallel tests do not interfere. It
+//! is killed when it is dropped; during a panic, the end of its log is printed.
 
 mod address;
 mod calls;
@@ -144,7 +144,8 @@ impl Skepd {
         Ok(())
     }
 
-    /// Changes how long what is sent between it and others who call it takes, if it was started with a delay.
+    /// Changes how long what is sent between it and others who call it takes, if it was started
+    /// with a delay.
     pub fn set_delay(&self, delay: RangeInclusive<Duration>) {
         if let Some(line) = &self.line {
             line.set_delay(delay);
@@ -181,7 +182,8 @@ impl Skepd {
         &mut self.options
     }
 
-    /// Repeats `probe` until it succeeds. Its error describes the current state. Fails if the process exits.
+    /// Repeats `probe` until it succeeds. Its error describes the current state. Fails if the
+    /// process exits.
     pub async fn wait_for<T, E: std::fmt::Display>(
         &self,
         what: &str,

@@ -23,7 +23,8 @@ pub struct SkepdOptions {
     pub hostname: String,
     /// The namespace to run in, beside Docker hosts. `None`: loopback.
     pub host: Option<NetworkHost>,
-    /// Delay of data between this daemon and others that connect to it, in each direction. Only on loopback.
+    /// Delay of data between this daemon and others that connect to it, in each direction. Only on
+    /// loopback.
     pub delay: Option<RangeInclusive<Duration>>,
     /// Pass neither `--listen` nor `--advertise`. Only in a namespace.
     pub default_addresses: bool,
@@ -37,8 +38,8 @@ pub struct SkepdOptions {
     pub open_files_max: Option<u64>,
 }
 
-/// Starts a program with limits on file size and open files. Writes beyond the limit fail only if the signal is
-/// ignored.
+/// Starts a program with limits on file size and open files. Writes beyond the limit fail only if
+/// the signal is ignored.
 const LIMITED: &str =
     r#"trap '' XFSZ; ulimit -f "$1"; [ -z "$2" ] || ulimit -n "$2"; shift 2; exec "$@""#;
 /// The unit of the limit on file size.

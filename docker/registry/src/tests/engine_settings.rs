@@ -1,4 +1,5 @@
-//! Mirrors, proxies and certificates. Names that are not on loopback reach only a mock proxy, so they are never resolved.
+//! Mirrors, proxies and certificates. Names that are not on loopback reach only a mock proxy, so
+//! they are never resolved.
 
 use std::{fs, path::Path};
 
@@ -61,7 +62,8 @@ async fn forward(client: TcpStream, target: SocketAddr, proxied: Arc<Mutex<Vec<S
     let _ = copy_bidirectional(&mut client, &mut server).await;
 }
 
-/// Starts `registry.test`, which requires a client certificate. Writes `ca.crt`, `client.cert` and `client.key`.
+/// Starts `registry.test`, which requires a client certificate. Writes `ca.crt`, `client.cert` and
+/// `client.key`.
 async fn start_with_tls(folder: &Path) -> SocketAddr {
     let mut ca = CertificateParams::default();
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

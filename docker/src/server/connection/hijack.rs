@@ -1,4 +1,5 @@
-//! Connections that carry raw bytes after the response head, as for `docker exec` and `docker attach`.
+//! Connections that carry raw bytes after the response head, as for `docker exec` and
+//! `docker attach`.
 
 use std::{future::pending, io, sync::Arc, time::Duration};
 
@@ -38,7 +39,8 @@ pub struct ContainerStreams {
 }
 
 impl Hijacked {
-    /// Sends the response head, then copies in both directions. `input` is what was read beyond the request.
+    /// Sends the response head, then copies in both directions. `input` is what was read beyond the
+    /// request.
     pub(super) async fn tunnel(self, head: Parts, input: Bytes, mut client: ClientStream) {
         client.unread(&input);
         let head = encode(&head);

@@ -1,4 +1,5 @@
-//! A client's connection to the Engine API: HTTP/1 with hijacking and half-close, or HTTP/2 with prior knowledge (h2c).
+//! A client's connection to the Engine API: HTTP/1 with hijacking and half-close, or HTTP/2 with
+//! prior knowledge (h2c).
 
 mod hijack;
 mod stream;
@@ -44,8 +45,8 @@ async fn serve_http1(
     stream: ClientStream,
     shutdown: CancellationToken,
 ) -> hyper::Result<()> {
-    // hyper gives a connection up only after an `Upgrade` header, which Docker does not require. So a hijacking response
-    // bypasses hyper.
+    // hyper gives a connection up only after an `Upgrade` header, which Docker does not require. So
+    // a hijacking response bypasses hyper.
     let (hijack, mut hijacked) = mpsc::channel(1);
     let service = service_fn(move |request: Request<Incoming>| {
         let (server, hijack) = (server.clone(), hijack.clone());

@@ -21,7 +21,8 @@ use tokio::{
 
 /// hyper refuses longer request targets.
 const REQUEST_LINE_BYTES_MAX: u64 = 64 << 10;
-/// Over TCP a closed connection looks like a half-closed one, so both end after this time without output.
+/// Over TCP a closed connection looks like a half-closed one, so both end after this time without
+/// output.
 const HALF_CLOSED_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const CLOSE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -46,7 +47,8 @@ impl ClientStream {
     pub async fn accept(io: impl Io) -> io::Result<ClientStream> {
         let mut io = BufReader::new(Box::new(io) as Box<dyn Io>);
         let mut line = Vec::new();
-        // Anything but a method name, such as a TLS handshake, may have no line end. hyper refuses it at once.
+        // Anything but a method name, such as a TLS handshake, may have no line end. hyper refuses
+        // it at once.
         if io.fill_buf().await?.first().is_some_and(u8::is_ascii_uppercase) {
             (&mut io).take(REQUEST_LINE_BYTES_MAX).read_until(b'\n', &mut line).await?;
         }
@@ -65,8 +67,8 @@ impl ClientStream {
         inner.unread = [bytes, &inner.unread].concat().into();
     }
 
-    /// Resolves when the client no longer waits for a response. A client that only closed its sending side still waits.
-    /// Poll it after the reader of the stream.
+    /// Resolves when the client no longer waits for a response. A client that only closed its
+    /// sending side still waits. Poll it after the reader of the stream.
     pub async fn abandoned(&self) {
         if poll_fn(|cx| self.poll_end_of_input(cx)).await.is_err() {
             return;

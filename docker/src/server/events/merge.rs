@@ -58,7 +58,8 @@ impl Source {
 
 /// Events before `replay_until_nanos` are ordered by time; later ones are passed on as they arrive.
 ///
-/// An `endless` stream ends with either source, so that the client reconnects instead of missing half of the events.
+/// An `endless` stream ends with either source, so that the client reconnects instead of missing
+/// half of the events.
 pub fn merge(sources: [Lines; 2], replay_until_nanos: Option<i64>, endless: bool) -> Lines {
     let is_replaying = replay_until_nanos.is_some();
     let now = replay_until_nanos.unwrap_or_default();

@@ -1,4 +1,5 @@
-//! The events of the swarm, whenever this node is a manager. The stream outlasts init, join, promotion and leave.
+//! The events of the swarm, whenever this node is a manager. The stream outlasts init, join,
+//! promotion and leave.
 
 use std::{
     future::pending,
@@ -16,7 +17,8 @@ use crate::{
     server::state,
 };
 
-/// How often a stream checks whether a manager has started or stopped. Events in between are replayed.
+/// How often a stream checks whether a manager has started or stopped. Events in between are
+/// replayed.
 const MANAGER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// A watch may break shortly before its manager is seen to have stopped.
 const MANAGER_STOP_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,4 +1,5 @@
-//! Docker's own description of its API: an OpenAPI file for each version, which Debian's package `docker-doc` installs.
+//! Docker's own description of its API: an OpenAPI file for each version, which Debian's package
+//! `docker-doc` installs.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -60,8 +61,8 @@ impl Description {
         self.answers.keys().any(|name| name.starts_with(&start))
     }
 
-    /// Where an answer is not as described, and what is wrong there. Fields and words that `newest` has are not wrong: a stock
-    /// engine shows them to older clients too, which ignore them.
+    /// Where an answer is not as described, and what is wrong there. Fields and words that `newest`
+    /// has are not wrong: a stock engine shows them to older clients too, which ignore them.
     pub fn differences(
         &self,
         newest: &Description,

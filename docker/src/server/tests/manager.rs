@@ -1,5 +1,5 @@
-//! A manager that keeps what it is sent and checks nothing. SwarmKit numbers the fields of all kinds of objects, and of the
-//! requests for them, alike, so that no kind needs code of its own.
+//! A manager that keeps what it is sent and checks nothing. SwarmKit numbers the fields of all
+//! kinds of objects, and of the requests for them, alike, so that no kind needs code of its own.
 
 use std::{
     collections::BTreeMap,

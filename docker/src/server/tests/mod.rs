@@ -15,7 +15,8 @@ use http_body_util::BodyExt as _;
 
 use super::Server;
 
-/// Asks for a path; gives the status and the whole body of the answer. A stream ends when it breaks.
+/// Asks for a path; gives the status and the whole body of the answer. A stream ends when it
+/// breaks.
 async fn ask(server: &Server, method: Method, path: &str, body: impl Into<Body>) -> (u16, String) {
     let request = Request::builder().method(method).uri(path).body(body.into()).unwrap();
     let Ok(response) = server.clone().answer(request).await;

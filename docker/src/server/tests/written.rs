@@ -69,7 +69,8 @@ async fn check(
     }
 }
 
-/// Writes JSON in another letter case, with fields that nobody knows, and with fields that are null.
+/// Writes JSON in another letter case, with fields that nobody knows, and with fields that are
+/// null.
 fn write_carelessly(rng: &mut StdRng, value: &Value, text: &mut String) {
     match value {
         Value::Object(fields) => {

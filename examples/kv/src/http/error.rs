@@ -1,4 +1,5 @@
-//! Errors for clients: the status code tells whether the request was executed, and the text says why not.
+//! Errors for clients: the status code tells whether the request was executed, and the text says
+//! why not.
 
 use axum::{
     Json,

@@ -22,7 +22,8 @@ use crate::{
 
 /// Maximum items per list; request the rest with `after`.
 const LIST_MAX: usize = 1000;
-/// Maximum value bytes per list, unless a single item has more, because the response is built in memory.
+/// Maximum value bytes per list, unless a single item has more, because the response is built in
+/// memory.
 const LIST_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Characters of a key that are not percent-encoded.
 const PLAIN: &AsciiSet =

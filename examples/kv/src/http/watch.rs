@@ -1,5 +1,5 @@
-//! `/watch/PREFIX`: server-sent events. First a `put` for each existing key and `synced`, then every change in order;
-//! `restart` if changes were missed.
+//! `/watch/PREFIX`: server-sent events. First a `put` for each existing key and `synced`, then
+//! every change in order; `restart` if changes were missed.
 
 use std::convert::Infallible;
 

@@ -50,7 +50,8 @@ pub struct Cluster {
     pub folder: TempDir,
     /// The list of the members that form the group.
     peers: String,
-    /// Whether members listen on other ports than their advertised ones, because test proxies use those.
+    /// Whether members listen on other ports than their advertised ones, because test proxies use
+    /// those.
     proxied: bool,
     running: BTreeMap<u16, Child>,
 }

@@ -1,5 +1,6 @@
-//! Clients write and read while leaders are killed, and members are cut off, added, removed and wiped. Their history
-//! must be linearizable for each key, and all members must end with the same state.
+//! Clients write and read while leaders are killed, and members are cut off, added, removed and
+//! wiped. Their history must be linearizable for each key, and all members must end with the same
+//! state.
 
 use std::{
     collections::BTreeMap,

@@ -1,5 +1,5 @@
-//! A proxy in front of each member, to cut the network between two members. It identifies the caller by the process
-//! that owns the other end of the connection.
+//! A proxy in front of each member, to cut the network between two members. It identifies the
+//! caller by the process that owns the other end of the connection.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -63,7 +63,8 @@ impl Proxies {
         });
     }
 
-    /// Cuts members off from all others, in both directions. Data is held back, not lost, and connections stay open.
+    /// Cuts members off from all others, in both directions. Data is held back, not lost, and
+    /// connections stay open.
     pub fn cut_off(&self, ids: &[u16]) {
         let apart = |from: u16, to: u16| ids.contains(&from) != ids.contains(&to);
         let all = 1..=9u16;
@@ -82,8 +83,8 @@ impl Proxies {
     }
 }
 
-/// Forwards data until either side closes, and pauses while the pair is cut. A connection that was cut is closed when
-/// the cut ends, as after a long packet loss.
+/// Forwards data until either side closes, and pauses while the pair is cut. A connection that was
+/// cut is closed when the cut ends, as after a long packet loss.
 async fn pass(
     caller: TcpStream,
     behind: String,

@@ -1,4 +1,5 @@
-//! Clients of the store with puts, deletes, conditional puts and reads. Their history must be linearizable.
+//! Clients of the store with puts, deletes, conditional puts and reads. Their history must be
+//! linearizable.
 
 use std::{
     collections::BTreeMap,
@@ -192,8 +193,8 @@ impl Clients {
         let (key, operation, conditional) = (*key, *operation, *conditional);
         match answer.try_recv() {
             Err(oneshot::error::TryRecvError::Empty) if now_ms - *since_ms <= PATIENCE_MS => return,
-            // A conditional write with an unknown outcome may also have failed its condition, which equals not being
-            // executed.
+            // A conditional write with an unknown outcome may also have failed its condition, which
+            // equals not being executed.
             Err(_) | Ok(Err(WriteError::Unknown)) => {}
             Ok(Ok(outcome)) if outcome.conflict => {
                 assert!(conditional, "only a condition can be in conflict");
@@ -269,7 +270,8 @@ impl Program for Clients {
 
     fn gone(&mut self, _host: &Host, mut replica: Replica) {
         self.collect(&mut replica);
-        // Pending writes get an error. After a crash they get none, and the clients know just as little.
+        // Pending writes get an error. After a crash they get none, and the clients know just as
+        // little.
         replica.following();
     }
 

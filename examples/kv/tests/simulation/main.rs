@@ -1,6 +1,7 @@
 //! Runs the store's state machine in the raft simulation.
 //!
-//! `SKEP_SIM_SEEDS=10000 cargo test -p skep-kv --test simulation` runs more seeds, `SKEP_SIM_SEED=7` replays one.
+//! `SKEP_SIM_SEEDS=10000 cargo test -p skep-kv --test
+//! simulation` runs more seeds, `SKEP_SIM_SEED=7` replays one.
 
 mod clients;
 mod replica;

@@ -53,8 +53,8 @@ impl Replica {
         self.seen.push(Watched::Began { watcher: self.watcher, index });
     }
 
-    /// Compares the watcher's events with the applied entries. An entry without a change causes no event, but the
-    /// simulation counts commits, so it is reported too.
+    /// Compares the watcher's events with the applied entries. An entry without a change causes no
+    /// event, but the simulation counts commits, so it is reported too.
     fn follow(&mut self, indexes: &[u64]) {
         let mut event = Vec::new();
         while let Some(WatchEvent::Change(change)) = self.watch.next().now_or_never() {

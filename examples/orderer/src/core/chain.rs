@@ -168,8 +168,8 @@ pub enum ChainError {
     },
 }
 
-/// The hash of a block's content: of its type and the digest of each item. Digests have a fixed length, so no
-/// separators are needed.
+/// The hash of a block's content: of its type and the digest of each item. Digests have a fixed
+/// length, so no separators are needed.
 pub fn data_hash(kind: Kind, digests: impl Iterator<Item = Hash>) -> Hash {
     let mut context = Context::new(&SHA256);
     context.update(&[kind as u8]);

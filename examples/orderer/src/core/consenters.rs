@@ -1,8 +1,9 @@
 //! The configured orderers, and the steps that make raft's membership match.
 //!
-//! A change is first ordered as a configuration block. Then the leader changes raft's membership. Every leader compares
-//! the two, so it can finish a change of an earlier one. Until they match, nothing else is ordered, and the only other
-//! change allowed is the one that reverts the current one.
+//! A change is first ordered as a configuration block. Then the leader changes raft's membership.
+//! Every leader compares the two, so it can finish a change of an earlier one. Until they match,
+//! nothing else is ordered, and the only other change allowed is the one that reverts the current
+//! one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -127,7 +128,8 @@ impl Configuration {
         })
     }
 
-    /// The steps that make raft's membership match. Admissions come first, because a larger group is safer.
+    /// The steps that make raft's membership match. Admissions come first, because a larger group
+    /// is safer.
     pub fn steps(&self, members: &Membership) -> Vec<Step> {
         let present: BTreeSet<&str> =
             members.members().map(|member| name_of(&member.node_id)).collect();

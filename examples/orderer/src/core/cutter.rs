@@ -1,5 +1,5 @@
-//! Decides where a block ends: by number of envelopes, preferred size and time, and around an envelope larger than the
-//! preferred size.
+//! Decides where a block ends: by number of envelopes, preferred size and time, and around an
+//! envelope larger than the preferred size.
 
 use std::time::Duration;
 
@@ -27,8 +27,8 @@ impl<T> Default for Cutter<T> {
 }
 
 impl<T: HasSize> Cutter<T> {
-    /// Adds an item, which must not exceed the absolute size. Returns the blocks that this closes, in order: none, the
-    /// open block, the item alone, or both.
+    /// Adds an item, which must not exceed the absolute size. Returns the blocks that this closes,
+    /// in order: none, the open block, the item alone, or both.
     pub fn push(&mut self, now: Duration, item: T, limits: &Limits) -> Vec<Vec<T>> {
         let mut closed = Vec::new();
         let size = item.bytes();

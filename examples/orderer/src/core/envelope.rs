@@ -7,11 +7,12 @@ use prost::Message as _;
 use super::chain::Hash;
 use crate::wire;
 
-/// Maximum length of a submitter's name or an envelope's id: enough for any common id, and quick to hash.
+/// Maximum length of a submitter's name or an envelope's id: enough for any common id, and quick to
+/// hash.
 pub const NAME_BYTES_MAX: usize = 128;
 
-/// Identifies an envelope: the hash of its submitter and id, shortened to 128 bits. Accidental collisions are
-/// practically impossible, and a submitter can only make its own envelopes collide.
+/// Identifies an envelope: the hash of its submitter and id, shortened to 128 bits. Accidental
+/// collisions are practically impossible, and a submitter can only make its own envelopes collide.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Key(pub [u8; 16]);
 
@@ -55,7 +56,8 @@ pub fn key(submitter: &str, id: &str) -> Key {
 }
 
 impl Submission {
-    /// Validates and hashes an envelope. This is the expensive part of a submission, so do it before taking a lock.
+    /// Validates and hashes an envelope. This is the expensive part of a submission, so do it
+    /// before taking a lock.
     ///
     /// # Errors
     /// If a name is missing or too long.

@@ -1,9 +1,9 @@
 //! Decides what a leader proposes, and answers submitters.
 //!
-//! An envelope is first in the open block, then in a block in flight (proposed, not applied), then in a committed block
-//! that is not durable in this orderer's ledger yet. After that, the submitter gets its answer. The same envelope
-//! submitted meanwhile gets the same answer. The number of blocks in flight and not durable is limited; beyond it,
-//! submitters wait.
+//! An envelope is first in the open block, then in a block in flight (proposed, not applied), then
+//! in a committed block that is not durable in this orderer's ledger yet. After that, the submitter
+//! gets its answer. The same envelope submitted meanwhile gets the same answer. The number of
+//! blocks in flight and not durable is limited; beyond it, submitters wait.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
@@ -133,8 +133,8 @@ pub struct Leader<W> {
 }
 
 impl<W> Leader<W> {
-    /// Starts as a follower. `durable` is the number of blocks in the ledger; `proposer` identifies this orderer's
-    /// entries.
+    /// Starts as a follower. `durable` is the number of blocks in the ledger; `proposer` identifies
+    /// this orderer's entries.
     pub fn new(proposer: u64, durable: u64) -> Self {
         Leader {
             proposer,
@@ -154,7 +154,8 @@ impl<W> Leader<W> {
         }
     }
 
-    /// Starts leading with this epoch. Nothing is in flight, and the next block follows the last applied one.
+    /// Starts leading with this epoch. Nothing is in flight, and the next block follows the last
+    /// applied one.
     pub fn lead(&mut self, epoch: Epoch, tip: Option<Tip>) {
         // A refusal has ended the earlier epoch, and its submitters have their answers.
         self.drop_open();
@@ -205,12 +206,13 @@ impl<W> Leader<W> {
         self.in_flight.len() as u64 + undurable < limits.in_flight_max as u64
     }
 
-    /// Accepts an envelope and returns the epoch, or returns the envelope with a reason. For consecutive envelopes,
-    /// pass the epoch of the first: in another epoch the earlier ones may be lost, and the later ones must not be
-    /// ordered without them.
+    /// Accepts an envelope and returns the epoch, or returns the envelope with a reason. For
+    /// consecutive envelopes, pass the epoch of the first: in another epoch the earlier ones may be
+    /// lost, and the later ones must not be ordered without them.
     ///
     /// # Errors
-    /// The reason. After [`Refused::Wait`], retry when a block has become durable or a change is complete.
+    /// The reason. After [`Refused::Wait`], retry when a block has become durable or a change is
+    /// complete.
     pub fn submit(
         &mut self,
         now: Duration,

@@ -1,22 +1,24 @@
 //! Decides what to write to the ledger, and what to fetch from other orderers.
 //!
-//! Raft delivers committed blocks in order. Most follow the last block of the ledger and are written; after a restart
-//! some are there already and are skipped. After a snapshot that is ahead of the ledger, new blocks wait until the
-//! missing ones are fetched: first their headers, which must link the ledger's last block to a hash from raft, then the
-//! blocks, which must match their headers. So a peer can refuse to help, but cannot send wrong blocks.
+//! Raft delivers committed blocks in order. Most follow the last block of the ledger and are
+//! written; after a restart some are there already and are skipped. After a snapshot that is ahead
+//! of the ledger, new blocks wait until the missing ones are fetched: first their headers, which
+//! must link the ledger's last block to a hash from raft, then the blocks, which must match their
+//! headers. So a peer can refuse to help, but cannot send wrong blocks.
 
 use std::collections::VecDeque;
 
 use super::chain::{ChainError, Hash, Header, LedgerBlock, Tip, check_link};
 
-/// Maximum bytes of blocks that wait for the ledger. Further ones are fetched from others later. A leader has far
-/// fewer; this is for an orderer that is behind or has a slow disk.
+/// Maximum bytes of blocks that wait for the ledger. Further ones are fetched from others later. A
+/// leader has far fewer; this is for an orderer that is behind or has a slow disk.
 pub const QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Maximum bytes per write, unless a single block is larger. Limits what a crash can destroy.
 pub const WRITE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Maximum number of missing blocks that can be fetched. Their header hashes are held in memory: 32 MiB for this many.
+/// Maximum number of missing blocks that can be fetched. Their header hashes are held in memory: 32
+/// MiB for this many.
 pub const GAP_BLOCKS_MAX: u64 = 1 << 20;
 
 /// The next action. There is one at a time, and its result must be reported before the next one.
@@ -31,7 +33,8 @@ pub enum Work {
         /// The last.
         through: u64,
     },
-    /// Request these blocks from a peer, then call [`LedgerSync::fetched`] with the first ones, if it answers.
+    /// Request these blocks from a peer, then call [`LedgerSync::fetched`] with the first ones, if
+    /// it answers.
     Blocks {
         /// The first.
         from: u64,
@@ -104,8 +107,8 @@ pub enum BlockAction {
     Conflict,
 }
 
-/// Decides what to do with a committed block, given the end of the ledger. Block numbers and log indexes must both
-/// increase, because the ledger was written from the same log.
+/// Decides what to do with a committed block, given the end of the ledger. Block numbers and log
+/// indexes must both increase, because the ledger was written from the same log.
 pub fn block_action(ledger: Option<Tip>, ledger_block: &LedgerBlock) -> BlockAction {
     let (number, header) = (ledger_block.block.header.number, &ledger_block.block.header);
     let Some(tip) = ledger else {
@@ -239,7 +242,8 @@ impl LedgerSync {
         LedgerSyncError::OtherChain { number: self.ledger.map_or(0, |tip| tip.header.number) }
     }
 
-    /// The number and hash of the block that the ledger must reach before queued blocks can be written.
+    /// The number and hash of the block that the ledger must reach before queued blocks can be
+    /// written.
     fn goal(&self) -> Option<(u64, Hash)> {
         match self.queue.front() {
             Some(first) => {

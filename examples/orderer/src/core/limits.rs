@@ -1,4 +1,5 @@
-//! The limits of blocks. They are part of the chain's first block, so that every leader uses the same.
+//! The limits of blocks. They are part of the chain's first block, so that every leader uses the
+//! same.
 
 use std::time::Duration;
 
@@ -22,17 +23,17 @@ pub struct Limits {
     pub absolute_bytes: usize,
     /// Maximum time for which the first envelope of a block waits for others.
     pub timeout: Duration,
-    /// Maximum number of blocks that are proposed and not yet durable in the leader's ledger. Beyond it, submitters
-    /// wait.
+    /// Maximum number of blocks that are proposed and not yet durable in the leader's ledger.
+    /// Beyond it, submitters wait.
     pub in_flight_max: usize,
     /// Number of recent blocks in which a repeated submission is recognized.
     pub window_blocks: u64,
 }
 
 impl Default for Limits {
-    /// Blocks of 500 envelopes or half a mebibyte; a single envelope may have a mebibyte. Two seconds are common for
-    /// ordering services. Ten blocks of half a mebibyte in flight are well below raft's 32 MiB. A window of 256 full
-    /// blocks takes 3 MiB of a snapshot.
+    /// Blocks of 500 envelopes or half a mebibyte; a single envelope may have a mebibyte. Two
+    /// seconds are common for ordering services. Ten blocks of half a mebibyte in flight are well
+    /// below raft's 32 MiB. A window of 256 full blocks takes 3 MiB of a snapshot.
     fn default() -> Self {
         Limits {
             messages_max: 500,
@@ -75,7 +76,8 @@ impl Limits {
             ("the preferred size", self.preferred_bytes as u64, 1, self.absolute_bytes as u64),
             ("the timeout in ms", self.timeout.as_millis() as u64, 1, 600_000),
             ("the number of blocks in flight", self.in_flight_max as u64, 1, 1_000),
-            // With a smaller window than blocks in flight, a submitter could not find what it has just sent.
+            // With a smaller window than blocks in flight, a submitter could not find what it has
+            // just sent.
             ("the window in blocks", self.window_blocks, self.in_flight_max as u64 + 1, 100_000),
         ];
         match rows.into_iter().find(|(_, value, least, most)| !(least..=most).contains(&value)) {

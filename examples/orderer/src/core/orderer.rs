@@ -1,6 +1,8 @@
-//! Combines the replicated state, the leader and the ledger's progress: all decisions of an orderer.
+//! Combines the replicated state, the leader and the ledger's progress: all decisions of an
+//! orderer.
 //!
-//! The caller passes in events from raft, submitters, the clock and the disk, then takes the proposals and answers.
+//! The caller passes in events from raft, submitters, the clock and the disk, then takes the
+//! proposals and answers.
 
 use std::time::Duration;
 
@@ -45,8 +47,8 @@ pub struct Orderer<W> {
 }
 
 impl<W> Orderer<W> {
-    /// Starts with a ledger that ends at `ledger`. `proposer` identifies this orderer's entries; `genesis` is for the
-    /// orderer that creates the chain.
+    /// Starts with a ledger that ends at `ledger`. `proposer` identifies this orderer's entries;
+    /// `genesis` is for the orderer that creates the chain.
     pub fn new(proposer: u64, ledger: Option<Tip>, genesis: Option<Configuration>) -> Self {
         Orderer {
             state: State::default(),
@@ -172,7 +174,8 @@ impl<W> Orderer<W> {
         self.leader.submit(now, &self.state, since, submission, waiter)
     }
 
-    /// Orders a change of the orderers, if allowed now. The outer error means that this orderer is not the leader.
+    /// Orders a change of the orderers, if allowed now. The outer error means that this orderer is
+    /// not the leader.
     ///
     /// # Errors
     /// The reason for the refusal.

@@ -1,4 +1,5 @@
-//! The replicated state and how entries change it: the end of the chain, its configuration, and the window.
+//! The replicated state and how entries change it: the end of the chain, its configuration, and the
+//! window.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -59,7 +60,8 @@ fn ids(block: &Block) -> Result<Vec<(Key, Fingerprint)>, ChainError> {
 }
 
 impl State {
-    /// Applies the next block. An error leaves the state unchanged: this replica differs from the others and must stop.
+    /// Applies the next block. An error leaves the state unchanged: this replica differs from the
+    /// others and must stop.
     ///
     /// # Errors
     /// If it is not the next block, or its content does not match.

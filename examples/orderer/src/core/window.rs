@@ -1,7 +1,7 @@
 //! The envelopes of the latest blocks, to recognize repeated submissions.
 //!
-//! The window is part of the replicated state and depends only on the blocks. So all orderers have the same one, and a
-//! new leader knows what was ordered.
+//! The window is part of the replicated state and depends only on the blocks. So all orderers have
+//! the same one, and a new leader knows what was ordered.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! Reads the file at startup. The result is a chain of complete records, perhaps with an incomplete last write, or
-//! damage.
+//! Reads the file at startup. The result is a chain of complete records, perhaps with an incomplete
+//! last write, or damage.
 //!
-//! A crash can only destroy unsynced data: the last write. So an invalid record is an incomplete write if no later
-//! record says that it was synced, and damage otherwise.
+//! A crash can only destroy unsynced data: the last write. So an invalid record is an incomplete
+//! write if no later record says that it was synced, and damage otherwise.
 
 use std::io;
 
@@ -68,7 +68,8 @@ pub fn scan(file: &dyn Storage) -> Result<ScanResult, ScanError> {
     let mut start = vec![0; len.min(FILE_HEAD.len() as u64) as usize];
     file.read_at(0, &mut start)?;
     if start != FILE_HEAD {
-        // The file header is synced before anything else is written, so an incomplete one means an empty ledger.
+        // The file header is synced before anything else is written, so an incomplete one means an
+        // empty ledger.
         let was_cut = FILE_HEAD.starts_with(&start) || start.iter().all(|byte| *byte == 0);
         let unmade = was_cut && len <= FILE_HEAD.len() as u64;
         return if unmade { Ok(ScanResult::default()) } else { Err(ScanError::NoLedger) };
@@ -108,7 +109,8 @@ pub fn scan(file: &dyn Storage) -> Result<ScanResult, ScanError> {
     })
 }
 
-/// Whether the data at `broken` was synced: if it is too long for one write, or a later record says so.
+/// Whether the data at `broken` was synced: if it is too long for one write, or a later record says
+/// so.
 fn was_synced(file: &dyn Storage, broken: u64, len: u64) -> io::Result<bool> {
     if len - broken > TORN_BYTES_MAX {
         return Ok(true);

@@ -159,8 +159,8 @@ impl Clients {
         self.await_change(&change, block).await.map(Response::new)
     }
 
-    /// Waits until the change is in this orderer's chain and in raft's membership. The change continues if the future
-    /// is dropped.
+    /// Waits until the change is in this orderer's chain and in raft's membership. The change
+    /// continues if the future is dropped.
     async fn await_change(&self, change: &Change, block: u64) -> Result<MembersResponse, Status> {
         let deadline = Instant::now() + CHANGE_TIME_MAX;
         loop {
@@ -191,8 +191,8 @@ impl Clients {
     }
 }
 
-/// Checks and orders a change on the leader. Returns the block number. The change may still happen if the future is
-/// dropped.
+/// Checks and orders a change on the leader. Returns the block number. The change may still happen
+/// if the future is dropped.
 pub async fn order_change(services: &Services, change: &Change) -> Result<u64, Status> {
     match change {
         Change::Add(consenter) => {

@@ -11,7 +11,8 @@ use crate::machine::Shared;
 
 /// Runs until the process ends.
 pub async fn run(shared: Arc<Shared<Waiter, NodeContext>>) {
-    // If too many blocks are in flight, the block is closed as soon as possible, so do not retry here.
+    // If too many blocks are in flight, the block is closed as soon as possible, so do not retry
+    // here.
     let mut tried = None;
     loop {
         let deadline = shared.read(Orderer::deadline);

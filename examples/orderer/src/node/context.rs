@@ -1,4 +1,5 @@
-//! What the orderer's node provides to the state machine: access to raft, and notifications for its tasks.
+//! What the orderer's node provides to the state machine: access to raft, and notifications for its
+//! tasks.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +16,8 @@ const LEDGER_TIME_MAX: Duration = Duration::from_secs(60);
 /// Receives the answer to a submission.
 pub type Waiter = oneshot::Sender<Outcome>;
 
-/// Access to raft. Earlier proposals are queued, because this orderer may lead before the handle is set.
+/// Access to raft. Earlier proposals are queued, because this orderer may lead before the handle is
+/// set.
 enum RaftAccess {
     Before(Vec<Proposal>),
     Raft(NodeHandle),

@@ -24,8 +24,8 @@ fn status(error: LedgerError) -> Status {
     }
 }
 
-/// Streams the results of `read` for each block from a number on, up to a last one or forever: it then waits for new
-/// blocks. Ends with an error if the ledger cannot be read.
+/// Streams the results of `read` for each block from a number on, up to a last one or forever: it
+/// then waits for new blocks. Ends with an error if the ledger cannot be read.
 pub fn stream<T: Send + 'static>(
     reader: Reader,
     mut height: watch::Receiver<u64>,
@@ -46,7 +46,8 @@ pub fn stream<T: Send + 'static>(
             let Ok(height) = grown else { return };
             let last = through.unwrap_or(u64::MAX).min(height - 1).min(next + batch_max - 1);
             let reader = reader.clone();
-            // This thread must not wait for a slow client, because the ledger's writes need the same threads.
+            // This thread must not wait for a slow client, because the ledger's writes need the
+            // same threads.
             let reading = tokio::task::spawn_blocking(move || {
                 let mut items = Vec::new();
                 for number in next..=last {

@@ -15,8 +15,8 @@ use crate::core::consenters::Step;
 use crate::core::orderer::Orderer;
 use crate::machine::Shared;
 
-/// Timeout of a step, because nothing is ordered meanwhile. A new orderer asks several times a second, so if it has not
-/// joined by then, it is not running.
+/// Timeout of a step, because nothing is ordered meanwhile. A new orderer asks several times a
+/// second, so if it has not joined by then, it is not running.
 const STEP_TIME_MAX: Duration = Duration::from_secs(20);
 /// Delay between attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);

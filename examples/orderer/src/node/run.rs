@@ -1,5 +1,5 @@
-//! Starts an orderer and runs it until it is stopped or fails. Everything that can fail early is checked before
-//! anything is changed.
+//! Starts an orderer and runs it until it is stopped or fails. Everything that can fail early is
+//! checked before anything is changed.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -37,7 +37,8 @@ use crate::wire::peer_server::PeerServer;
 
 /// Raft's own limit of entries between snapshots. The limit in bytes applies first.
 const SNAPSHOT_ENTRIES: u64 = 1_000_000;
-/// After a snapshot, this fraction of its entries stays in the log, for orderers that are slightly behind.
+/// After a snapshot, this fraction of its entries stays in the log, for orderers that are slightly
+/// behind.
 const KEPT_ONE_IN: u64 = 8;
 /// A dead client connection is detected after about twice this time.
 const CLIENTS_PING_INTERVAL: Duration = Duration::from_secs(10);
@@ -148,8 +149,8 @@ impl Owner for Admission {
     }
 }
 
-/// Runs an orderer until `stop` resolves or it fails. Calls `ready` with the addresses for clients and metrics when it
-/// accepts requests.
+/// Runs an orderer until `stop` resolves or it fails. Calls `ready` with the addresses for clients
+/// and metrics when it accepts requests.
 ///
 /// # Errors
 /// Why it could not start or continue.

@@ -61,8 +61,8 @@ fn unknown(what: &str) -> Status {
 }
 
 impl Submissions {
-    /// Orders an envelope here. Waits for capacity, then returns a future for the outcome. If this future is dropped
-    /// before, the envelope was not accepted.
+    /// Orders an envelope here. Waits for capacity, then returns a future for the outcome. If this
+    /// future is dropped before, the envelope was not accepted.
     async fn order(
         &self,
         since: Option<Epoch>,
@@ -86,8 +86,8 @@ impl Submissions {
         }
     }
 
-    /// Orders a stream of envelopes on the leader. The first refused envelope ends the stream, after the answers for
-    /// the earlier ones.
+    /// Orders a stream of envelopes on the leader. The first refused envelope ends the stream,
+    /// after the answers for the earlier ones.
     pub fn order_here(&self, mut envelopes: Envelopes) -> Acks {
         let (out, answers) = mpsc::channel(ANSWERS_MAX);
         let submissions = self.clone();
@@ -101,7 +101,8 @@ impl Submissions {
                         let answer = answer(id, outcome);
                         let failed = answer.is_err();
                         if out.send(answer).await.is_err() || failed {
-                            // Later envelopes were not ordered either; the client starts a new stream for them.
+                            // Later envelopes were not ordered either; the client starts a new
+                            // stream for them.
                             return;
                         }
                     }
@@ -127,7 +128,8 @@ impl Submissions {
         Box::pin(ReceiverStream::new(answers))
     }
 
-    /// The next envelope of a stream. Safe to drop: an envelope that was read but not accepted is returned again.
+    /// The next envelope of a stream. Safe to drop: an envelope that was read but not accepted is
+    /// returned again.
     async fn take(
         &self,
         envelopes: &mut Envelopes,
@@ -166,8 +168,8 @@ impl Submissions {
     }
 }
 
-/// Converts a leader's error for the orderer that forwarded the request. "Not ordered" gets a code that a broken
-/// connection never has.
+/// Converts a leader's error for the orderer that forwarded the request. "Not ordered" gets a code
+/// that a broken connection never has.
 pub fn to_orderer(status: Status) -> Status {
     match status.code() {
         Code::Unavailable => Status::failed_precondition(status.message()),

@@ -17,8 +17,8 @@ pub struct Chain {
     pub envelopes: BTreeMap<(String, u64), u64>,
 }
 
-/// Reads `height` blocks. They must be linked and within the limits, with no envelope twice, and each submitter's
-/// envelopes in order.
+/// Reads `height` blocks. They must be linked and within the limits, with no envelope twice, and
+/// each submitter's envelopes in order.
 pub async fn read(addr: &str, height: u64, limits: &Limits) -> Chain {
     let request = DeliverRequest { from: 0, through: Some(height - 1) };
     let mut blocks = client(addr).deliver(request).await.expect("it delivers").into_inner();

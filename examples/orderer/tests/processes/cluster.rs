@@ -62,8 +62,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// A cluster of `founders` orderers that are not started yet. With `proxied`, they connect to each other through
-    /// proxies.
+    /// A cluster of `founders` orderers that are not started yet. With `proxied`, they connect to
+    /// each other through proxies.
     pub fn of(founders: u16, proxied: bool, options: &[&str]) -> Cluster {
         Cluster {
             ip: own_address(),
@@ -166,7 +166,8 @@ impl Cluster {
         status.map(tonic::Response::into_inner).map_err(|status| status.message().to_owned())
     }
 
-    /// Waits until all running orderers agree on a leader and have this many members. Returns the leader.
+    /// Waits until all running orderers agree on a leader and have this many members. Returns the
+    /// leader.
     pub async fn settled(&self, members: usize) -> u16 {
         until("one leader", async || {
             let mut leaders = Vec::new();

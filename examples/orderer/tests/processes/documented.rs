@@ -1,4 +1,5 @@
-//! Runs the commands of docs/orderer.md in one shell, in order, and compares their output with the page.
+//! Runs the commands of docs/orderer.md in one shell, in order, and compares their output with the
+//! page.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::Path;

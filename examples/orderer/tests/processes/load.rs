@@ -55,7 +55,8 @@ impl Load {
         self.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// Waits until all submitters have finished. Returns the block of each envelope, according to the answers.
+    /// Waits until all submitters have finished. Returns the block of each envelope, according to
+    /// the answers.
     pub async fn finish(mut self) -> BTreeMap<(String, u64), u64> {
         self.stop.send_replace(true);
         let mut told = BTreeMap::new();

@@ -1,7 +1,8 @@
-//! Tests with real processes and disks: the commands of docs/orderer.md, refused requests, and a chain under faults.
+//! Tests with real processes and disks: the commands of docs/orderer.md, refused requests, and a
+//! chain under faults.
 //!
-//! `SKEP_TEST_FAULT_SECONDS=60 cargo test -p skep-orderer --test processes faults -- --nocapture` runs the faults for a
-//! minute.
+//! `SKEP_TEST_FAULT_SECONDS=60 cargo test -p skep-orderer --test processes faults -- --nocapture`
+//! runs the faults for a minute.
 
 mod chain;
 mod cluster;

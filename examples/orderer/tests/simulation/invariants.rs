@@ -22,8 +22,8 @@ pub struct Seen {
 }
 
 impl Seen {
-    /// Checks a ledger from a block on: it must equal all others, be linked and within the limits, with no envelope
-    /// twice, and each submitter's envelopes in order.
+    /// Checks a ledger from a block on: it must equal all others, be linked and within the limits,
+    /// with no envelope twice, and each submitter's envelopes in order.
     pub fn ledger(&mut self, place: usize, reader: &Reader, from: u64) -> Result<(), Violation> {
         for number in from..reader.height() {
             let ledger_block = reader.block(number).map_err(|error| {

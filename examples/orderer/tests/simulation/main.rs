@@ -1,7 +1,8 @@
-//! Runs the orderer's state machine and ledger in the raft simulation, with submitters that retry until they get an
-//! answer.
+//! Runs the orderer's state machine and ledger in the raft simulation, with submitters that retry
+//! until they get an answer.
 //!
-//! `SKEP_SIM_SEEDS=10000 cargo test -p skep-orderer --test simulation` runs more seeds, `SKEP_SIM_SEED=7` replays one.
+//! `SKEP_SIM_SEEDS=10000 cargo test -p skep-orderer --test
+//! simulation` runs more seeds, `SKEP_SIM_SEED=7` replays one.
 
 mod bugs;
 mod disk;

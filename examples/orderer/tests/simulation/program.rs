@@ -90,7 +90,8 @@ impl Chain {
         }
     }
 
-    /// Sets raft's membership to the configuration, with a delay. The simulation itself changes the real membership.
+    /// Sets raft's membership to the configuration, with a delay. The simulation itself changes the
+    /// real membership.
     fn follow(machine: &Replica) {
         let members = machine.read(|orderer| {
             let consenters = orderer.state().configuration().map(|c| c.consenters.clone());

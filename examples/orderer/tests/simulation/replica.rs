@@ -1,4 +1,5 @@
-//! An orderer in the simulation. Its ledger is written in its own steps, or when a snapshot needs it.
+//! An orderer in the simulation. Its ledger is written in its own steps, or when a snapshot needs
+//! it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -100,8 +101,8 @@ impl Replica {
         std::mem::take(&mut self.shared.context.answers.lock())
     }
 
-    /// Runs one action for the ledger, with another orderer's ledger as the peer. `false` if there is none, or it
-    /// cannot be done.
+    /// Runs one action for the ledger, with another orderer's ledger as the peer. `false` if there
+    /// is none, or it cannot be done.
     pub fn keep(&self, now: Duration) -> bool {
         let work = self.update(Orderer::work).expect("the ledger is of this chain");
         let ledgers = self.ledgers.lock().clone();

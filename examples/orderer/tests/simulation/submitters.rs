@@ -1,5 +1,6 @@
-//! Submitters with a few envelopes in flight at one orderer, in order. After a refusal or an unknown outcome, a
-//! submitter waits for the remaining answers, then submits everything unacknowledged again, in order.
+//! Submitters with a few envelopes in flight at one orderer, in order. After a refusal or an
+//! unknown outcome, a submitter waits for the remaining answers, then submits everything
+//! unacknowledged again, in order.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -60,7 +60,8 @@ impl Client {
     }
 }
 
-/// Fields that repeat, fields that push others out of the table, and fields that need several frames.
+/// Fields that repeat, fields that push others out of the table, and fields that need several
+/// frames.
 fn random_headers(rng: &mut StdRng) -> HeaderMap {
     let names = ["accept", "grpc-timeout", "referer", "user-agent", "www-authenticate", "x-other"];
     let mut headers = HeaderMap::new();

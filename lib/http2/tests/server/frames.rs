@@ -55,7 +55,8 @@ fn window(stream: u32, increment: u32) -> Vec<u8> {
     frame(WINDOW, 0, stream, &increment.to_be_bytes())
 }
 
-/// Sends each piece when the server is idle. Returns its frames, but for its settings and the connection's window.
+/// Sends each piece when the server is idle. Returns its frames, but for its settings and the
+/// connection's window.
 async fn answers(pieces: &[Vec<u8>]) -> Vec<String> {
     let (mut io, running) = start(1 << 20);
     let mut bytes = Vec::new();
@@ -85,7 +86,8 @@ async fn answers(pieces: &[Vec<u8>]) -> Vec<String> {
     lines
 }
 
-/// A call with all that a client may add: padding, a priority, an unknown frame, a continuation, a Huffman code, trailers.
+/// A call with all that a client may add: padding, a priority, an unknown frame, a continuation, a
+/// Huffman code, trailers.
 fn unusual_call() -> Vec<u8> {
     let block = [&[0x3f, 0x45][..], &post("/echo"), &[0x7a, 0x82, 0x1c, 0x64, 0xbe]].concat();
     let first = [&[2, 0, 0, 0, 0, 9][..], &block[..6], &[0, 0]].concat();

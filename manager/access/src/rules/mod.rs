@@ -23,7 +23,8 @@ pub enum Need {
     Anybody,
     /// Every user, also without a grant.
     User,
-    /// Who has the permission in any stack. The request or the replies say which stack is concerned.
+    /// Who has the permission in any stack. The request or the replies say which stack is
+    /// concerned.
     Somewhere(Permission),
     /// Who has the permission in all stacks.
     Everywhere(Permission),
@@ -108,7 +109,8 @@ pub struct Rule {
     pub decode: Option<Decode>,
     /// `None` if the replies have nothing that the check of the request does not cover.
     pub filter: Option<Filter>,
-    /// Whether only the first message of the request is decoded. The others are data, which may never end.
+    /// Whether only the first message of the request is decoded. The others are data, which may
+    /// never end.
     pub decodes_only_first: bool,
 }
 
@@ -182,7 +184,8 @@ mod tests {
 
     use super::*;
 
-    /// Services for nodes. A user who called them would act as the manager's node, so not even an administrator may.
+    /// Services for nodes. A user who called them would act as the manager's node, so not even an
+    /// administrator may.
     const NODE_SERVICES: [&str; 11] = [
         "docker.swarmkit.v1.Dispatcher",
         "docker.swarmkit.v1.LogBroker",

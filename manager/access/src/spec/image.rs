@@ -1,4 +1,5 @@
-//! Images. A node runs an image that it has without asking the registry, and credentials stay with a service.
+//! Images. A node runs an image that it has without asking the registry, and credentials stay with
+//! a service.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +31,8 @@ fn auth(container: &ContainerSpec) -> Option<&str> {
     auth.filter(|auth| !auth.is_empty())
 }
 
-/// The login in the header X-Registry-Auth, in one spelling. Clients also send it empty. What cannot be read counts as a login.
+/// The login in the header X-Registry-Auth, in one spelling. Clients also send it empty. What
+/// cannot be read counts as a login.
 fn login(auth: &str) -> Option<BTreeMap<String, String>> {
     let json = BASE64_URL_SAFE_NO_PAD.decode(auth.trim_end_matches('=')).unwrap_or_default();
     let Ok(fields) = serde_json::from_slice::<BTreeMap<String, String>>(&json) else {

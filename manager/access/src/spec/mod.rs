@@ -1,7 +1,8 @@
 //! The allow-list for the specs that users other than administrators write into a stack.
 //!
-//! The whole spec is checked, not its changes: a new command in a container that has a bind mount is root too. `fields.txt`
-//! says of each field whether a rule reads it, and a test fails for a field that it lacks.
+//! The whole spec is checked, not its changes: a new command in a container that has a bind mount
+//! is root too. `fields.txt` says of each field whether a rule reads it, and a test fails for a
+//! field that it lacks.
 
 mod container;
 mod image;
@@ -74,13 +75,15 @@ impl<'c> Checker<'c> {
         }
     }
 
-    /// Lets refusals name the objects outside of the stack, for a reader who has written these names or may see them.
+    /// Lets refusals name the objects outside of the stack, for a reader who has written these
+    /// names or may see them.
     #[must_use]
     pub fn with_names(self) -> Checker<'c> {
         Checker { shows_names: true, ..self }
     }
 
-    /// Checks the spec of a service that is new, or has the spec `old`. It refers to other objects by their IDs.
+    /// Checks the spec of a service that is new, or has the spec `old`. It refers to other objects
+    /// by their IDs.
     pub fn service(&self, old: Option<&ServiceSpec>, spec: &ServiceSpec) -> Result<(), Refusal> {
         self.services([(old, spec)])
     }
@@ -194,7 +197,8 @@ impl<'c> Checker<'c> {
         labels::no_new_reserved(old, new)
     }
 
-    /// An object that a spec refers to is of the stack, or shared with it. Whether it exists is checked elsewhere.
+    /// An object that a spec refers to is of the stack, or shared with it. Whether it exists is
+    /// checked elsewhere.
     fn reference<T: Object>(&self, id: &str) -> Checked {
         let Some(object) = self.tables.get_text::<T>(id) else { return Ok(()) };
         if stack_of(&**object) == Some(self.stack)

@@ -1,4 +1,5 @@
-//! Which stack a name is reserved for. `a_b_c` belongs to stack `a_b` if there is one, and otherwise to `a`.
+//! Which stack a name is reserved for. `a_b_c` belongs to stack `a_b` if there is one, and
+//! otherwise to `a`.
 
 use skep_objects::quote::bare;
 use skep_proto::{

@@ -74,7 +74,8 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// New names must not take the lookups of others. Those that it had stay, so that a later service cannot lock it out.
+    /// New names must not take the lookups of others. Those that it had stay, so that a later
+    /// service cannot lock it out.
     fn shared_names(&self, network: &Network, names: BTreeSet<String>) -> Checked {
         let Some(id) = network.id.parse().ok().filter(|_| !names.is_empty()) else { return Ok(()) };
         let others = self

@@ -1,4 +1,5 @@
-//! The labels of reverse proxies. Traefik's HTTP routers may have the host names of the policy; the rest needs `proxy-labels`.
+//! The labels of reverse proxies. Traefik's HTTP routers may have the host names of the policy; the
+//! rest needs `proxy-labels`.
 
 use skep_objects::quote::bare;
 
@@ -8,7 +9,8 @@ use crate::policy::{Exception, Feature};
 const ROUTER_OPTIONS: [&str; 6] =
     ["entrypoints", "middlewares", "priority", "tls", "tls.certresolver", "tls.options"];
 
-/// Beginnings of the options of a service. Others can name any URL, or the service of another stack.
+/// Beginnings of the options of a service. Others can name any URL, or the service of another
+/// stack.
 const SERVICE_OPTIONS: [&str; 6] = [
     "loadbalancer.server.port",
     "loadbalancer.server.scheme",
@@ -18,7 +20,8 @@ const SERVICE_OPTIONS: [&str; 6] = [
     "loadbalancer.responseforwarding.",
 ];
 
-/// Middlewares that open no connection and read no file, except by the options that are refused below.
+/// Middlewares that open no connection and read no file, except by the options that are refused
+/// below.
 const MIDDLEWARES: [&str; 16] = [
     "addprefix",
     "basicauth",
@@ -102,7 +105,8 @@ impl Checker<'_> {
     }
 }
 
-/// The host names of which a request must have one to match the rule; `None` if the rule does not ensure that.
+/// The host names of which a request must have one to match the rule; `None` if the rule does not
+/// ensure that.
 fn hosts(rule: &str, depth: usize) -> Option<Vec<&str>> {
     let depth = depth.checked_sub(1)?;
     let mut all = Vec::new();
@@ -124,8 +128,8 @@ fn unquoted(argument: &str) -> Option<&str> {
     inner('`').or_else(|| inner('"')).filter(|host| !host.contains(['`', '"', '*']))
 }
 
-/// Splits outside of brackets and quotes. A rule is an expression of Go: `None` for its comments, runes and escapes, which could
-/// hide a quote.
+/// Splits outside of brackets and quotes. A rule is an expression of Go: `None` for its comments,
+/// runes and escapes, which could hide a quote.
 fn split<'r>(rule: &'r str, separator: &str) -> Option<Vec<&'r str>> {
     let (mut parts, mut start, mut depth, mut quote) = (Vec::new(), 0, 0_usize, None);
     for (at, c) in rule.char_indices() {

@@ -38,7 +38,8 @@ impl Checker<'_> {
         }
     }
 
-    /// A spec may ask for workers and for a platform. Everything else could choose the machine of a manager.
+    /// A spec may ask for workers and for a platform. Everything else could choose the machine of a
+    /// manager.
     pub(super) fn placement(&self, spec: &ServiceSpec, task: &TaskSpec) -> Checked {
         self.needs_feature(
             matches!(spec.mode, Some(Mode::Global(_) | Mode::GlobalJob(_))),

@@ -5,8 +5,8 @@ use skep_store::Tables;
 use super::{Finding, networks::Networks, objects::Holders};
 use crate::{ipam::Ipam, vxlan::VxlanIds};
 
-/// Allocations that only the cache has, and allocations that only the objects have. The cache must be in sync with
-/// these tables.
+/// Allocations that only the cache has, and allocations that only the objects have. The cache must
+/// be in sync with these tables.
 pub fn compare(tables: &Tables, ipam: &Ipam, vxlan: &VxlanIds) -> Vec<Finding> {
     // Inconsistencies within the tables are reported by the audit.
     let mut ignored = Vec::new();

@@ -126,7 +126,8 @@ pub enum Finding {
         /// The service.
         service: ServiceId,
     },
-    /// A node has no load balancer in a network of its tasks, or in the ingress network. It starts no task of the network.
+    /// A node has no load balancer in a network of its tasks, or in the ingress network. It starts
+    /// no task of the network.
     #[error(
         "network {network}: node {node} has no address for its load balancer; if that stays so, look at the network's \
          usage and the leader's log"
@@ -220,8 +221,8 @@ impl Finding {
         }
     }
 
-    /// Whether this may be a change in progress, because the allocator follows other writers with a short delay. Such
-    /// a finding matters only if it persists.
+    /// Whether this may be a change in progress, because the allocator follows other writers with a
+    /// short delay. Such a finding matters only if it persists.
     pub fn may_pass(&self) -> bool {
         matches!(
             self,

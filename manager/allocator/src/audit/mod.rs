@@ -1,5 +1,6 @@
-//! Consistency checks of stored allocations, with each other and with the allocation cache. Pure, and independent of
-//! the allocator: it reads the objects itself, so that it does not repeat the allocator's mistakes.
+//! Consistency checks of stored allocations, with each other and with the allocation cache. Pure,
+//! and independent of the allocator: it reads the objects itself, so that it does not repeat the
+//! allocator's mistakes.
 //!
 //! An owner keeps its addresses until it ends: a task in a state past RUNNING has none.
 

@@ -59,7 +59,8 @@ impl Networks {
             .flat_map(|(id, network)| network.subnets.iter().map(move |net| (*net, *id)));
         let mut subnets: Vec<_> = subnets.collect();
         subnets.sort();
-        // A subnet overlaps those before it that contain it. These lie in each other, the largest first.
+        // A subnet overlaps those before it that contain it. These lie in each other, the largest
+        // first.
         let mut around: Vec<(IpNet, NetworkId)> = Vec::new();
         for (net, id) in subnets {
             while around.last().is_some_and(|(outer, _)| !outer.contains(&net)) {

@@ -1,4 +1,5 @@
-//! The owner of each address according to the objects, and objects with missing or unneeded addresses.
+//! The owner of each address according to the objects, and objects with missing or unneeded
+//! addresses.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -80,7 +81,8 @@ impl<'a> Holders<'a> {
                 self.findings.push(Finding::NetworkGone { network, holder: Owner::Service(id) });
             }
             if vip.addr.is_empty() {
-                // The network is, or was, one that nodes make by themselves, or it lacks an address.
+                // The network is, or was, one that nodes make by themselves, or it lacks an
+                // address.
                 continue;
             }
             if known.is_some() && !wanted.remove(&network) {

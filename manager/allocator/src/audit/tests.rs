@@ -1,4 +1,5 @@
-//! Small clusters with one thing wrong each. The tables are filled as they would be by a store that checks nothing.
+//! Small clusters with one thing wrong each. The tables are filled as they would be by a store that
+//! checks nothing.
 
 use skep_proto::swarmkit::{
     Annotations, Driver, Endpoint, EndpointSpec, IpamConfig, IpamOptions, Network,
@@ -14,7 +15,8 @@ use crate::{
     vxlan::VxlanIds,
 };
 
-/// A cluster with the ingress network, a network of its own, a bridge of the nodes, and one of everything in them; as it should be.
+/// A cluster with the ingress network, a network of its own, a bridge of the nodes, and one of
+/// everything in them; as it should be.
 #[derive(Clone)]
 struct Cluster {
     networks: Vec<Network>,

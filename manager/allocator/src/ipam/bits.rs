@@ -59,8 +59,9 @@ pub(super) fn net_at(family: Family, number: u128, prefix: u8) -> IpNet {
     IpNet::new_assert(address(family, number), prefix)
 }
 
-/// The numbers that hosts can have: not the network address (in IPv6 the anycast address of routers), and not the
-/// broadcast address. An IPv4 subnet of one or two addresses has neither (RFC 3021).
+/// The numbers that hosts can have: not the network address (in IPv6 the anycast address of
+/// routers), and not the broadcast address. An IPv4 subnet of one or two addresses has neither (RFC
+/// 3021).
 pub(super) fn usable(net: &IpNet) -> Option<(u128, u128)> {
     let (first, last) = bounds(net);
     match net {

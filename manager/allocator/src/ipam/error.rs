@@ -1,5 +1,6 @@
-//! Errors of address management. Operators see the texts in the status of tasks and in answers to commands, so they
-//! say what to do. They name networks by id; callers that know the names replace the ids.
+//! Errors of address management. Operators see the texts in the status of tasks and in answers to
+//! commands, so they say what to do. They name networks by id; callers that know the names replace
+//! the ids.
 
 use std::net::IpAddr;
 

@@ -1,10 +1,10 @@
-//! Address management (IPAM): the subnets of each network, and the owner of each address. Pure: no store and no
-//! clock. The caller keeps it in sync with the stored objects.
+//! Address management (IPAM): the subnets of each network, and the owner of each address. Pure: no
+//! store and no clock. The caller keeps it in sync with the stored objects.
 //!
-//! Addresses are allocated sequentially, as in SwarmKit: the next free one after the last, so that a freed address is
-//! reused as late as possible, while others may still remember its owner. Each step takes one or two look-ups in an
-//! ordered map, whether a subnet is empty, full or fragmented. Memory grows with the addresses in use, not with the
-//! size of the subnet (see `range_set.rs`).
+//! Addresses are allocated sequentially, as in SwarmKit: the next free one after the last, so that
+//! a freed address is reused as late as possible, while others may still remember its owner. Each
+//! step takes one or two look-ups in an ordered map, whether a subnet is empty, full or fragmented.
+//! Memory grows with the addresses in use, not with the size of the subnet (see `range_set.rs`).
 
 mod bits;
 mod error;
@@ -63,7 +63,8 @@ impl fmt::Display for Owner {
 pub struct SubnetRequest {
     /// The subnet; a free block of the default pools without it.
     pub subnet: Option<IpNet>,
-    /// The part of the subnet for automatic allocation; default: all of it. Requested addresses may lie outside.
+    /// The part of the subnet for automatic allocation; default: all of it. Requested addresses may
+    /// lie outside.
     pub range: Option<IpNet>,
     /// The gateway; the first free address without it.
     pub gateway: Option<IpAddr>,
@@ -93,7 +94,8 @@ pub struct SubnetUsage {
     pub used: u128,
     /// How many are left.
     pub free: u128,
-    /// How many addresses of the whole subnet nobody can get: all that are held, outside of the range too, and the subnet's own.
+    /// How many addresses of the whole subnet nobody can get: all that are held, outside of the
+    /// range too, and the subnet's own.
     pub taken: u128,
 }
 
@@ -110,9 +112,9 @@ impl Ipam {
         Ipam { space: AddressSpace::new(pools), networks: BTreeMap::new() }
     }
 
-    /// Allocates the requested subnets. A request without a subnet, or no request, gets the next free block of the
-    /// default pools. No two subnets overlap, whatever their networks. To restore a network, request what it has. On
-    /// an error nothing changes.
+    /// Allocates the requested subnets. A request without a subnet, or no request, gets the next
+    /// free block of the default pools. No two subnets overlap, whatever their networks. To restore
+    /// a network, request what it has. On an error nothing changes.
     pub fn add_network(
         &mut self,
         network: NetworkId,
@@ -145,8 +147,8 @@ impl Ipam {
         }
     }
 
-    /// Allocates the next free address for `owner`: of the given family, or of the first subnet with a free address.
-    /// The result has the prefix length of its subnet, `10.0.1.5/24`.
+    /// Allocates the next free address for `owner`: of the given family, or of the first subnet
+    /// with a free address. The result has the prefix length of its subnet, `10.0.1.5/24`.
     pub fn assign(
         &mut self,
         network: &NetworkId,
@@ -172,8 +174,8 @@ impl Ipam {
         }
     }
 
-    /// Allocates one address of each family of the network, in the order of its subnets. On an error only the search
-    /// position changes.
+    /// Allocates one address of each family of the network, in the order of its subnets. On an
+    /// error only the search position changes.
     pub fn assign_each(
         &mut self,
         network: &NetworkId,
@@ -200,7 +202,8 @@ impl Ipam {
         Ok(assigned)
     }
 
-    /// Allocates this address for `owner`, inside the range or not. Succeeds if the owner has it already.
+    /// Allocates this address for `owner`, inside the range or not. Succeeds if the owner has it
+    /// already.
     pub fn claim(
         &mut self,
         network: &NetworkId,
@@ -252,8 +255,8 @@ impl Ipam {
         self.networks.get(network).into_iter().flatten().flat_map(Addresses::held)
     }
 
-    /// Allocates the subnets, in the order of the requests. `inserted` receives those that were reserved, also on an
-    /// error.
+    /// Allocates the subnets, in the order of the requests. `inserted` receives those that were
+    /// reserved, also on an error.
     fn subnets_for(
         &mut self,
         network: NetworkId,

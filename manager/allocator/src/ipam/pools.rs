@@ -1,4 +1,5 @@
-//! The address space: the subnets of all networks, and the default pools for networks that name no subnet.
+//! The address space: the subnets of all networks, and the default pools for networks that name no
+//! subnet.
 
 use std::collections::BTreeMap;
 
@@ -17,10 +18,11 @@ const SUBNET_PREFIX_MAX_V4: u8 = 30;
 /// The same for IPv6, where the first address is not allocated either.
 const SUBNET_PREFIX_MAX_V6: u8 = 126;
 
-/// Prefix length of the largest ingress network that a new cluster gets: 65,534 addresses. Each node needs one, and each
-/// service and each task with published ports.
+/// Prefix length of the largest ingress network that a new cluster gets: 65,534 addresses. Each
+/// node needs one, and each service and each task with published ports.
 const INGRESS_PREFIX_MIN: u8 = 16;
-/// The ingress network gets a 256th of a pool at most, so that nearly all of it is left for other networks.
+/// The ingress network gets a 256th of a pool at most, so that nearly all of it is left for other
+/// networks.
 const INGRESS_SHARE_BITS: u8 = 8;
 
 /// The default address pools of a cluster, and how large a block of them a network gets.
@@ -90,8 +92,9 @@ impl DefaultPools {
         self.subnet_prefix
     }
 
-    /// The subnet for the ingress network of a new cluster; `None` if a block is as large. It is the end of the largest
-    /// pool: other networks get blocks from the beginning, and so do most networks outside of the cluster.
+    /// The subnet for the ingress network of a new cluster; `None` if a block is as large. It is
+    /// the end of the largest pool: other networks get blocks from the beginning, and so do most
+    /// networks outside of the cluster.
     pub fn ingress_subnet(&self) -> Option<IpNet> {
         let pools = self.pools.iter().filter(|pool| Family::of(pool) == Family::V4);
         let pool = pools.min_by_key(|pool| pool.prefix_len())?;
@@ -122,7 +125,8 @@ impl AddressSpace {
     /// The subnet that this one overlaps, and its network.
     pub fn overlapping(&self, net: &IpNet) -> Option<(IpNet, NetworkId)> {
         let family = Family::of(net);
-        // They do not overlap, so if any overlaps this one, then the last one that begins before its end.
+        // They do not overlap, so if any overlaps this one, then the last one that begins before
+        // its end.
         let before = ..=(family, bounds(net).1);
         let (at, (other, network)) = self.subnets.range(before).next_back()?;
         (at.0 == family && overlap(net, other)).then_some((*other, *network))
@@ -155,9 +159,9 @@ impl AddressSpace {
         }
     }
 
-    /// Allocates the next free block of the default pools, after the last one. So the block of a removed network is
-    /// reused as late as possible, while engines may still be removing the network. A new leader starts at the first
-    /// block.
+    /// Allocates the next free block of the default pools, after the last one. So the block of a
+    /// removed network is reused as late as possible, while engines may still be removing the
+    /// network. A new leader starts at the first block.
     pub fn assign_block(&mut self, network: NetworkId) -> Option<IpNet> {
         let (pool, after) = self.last_block.map_or((0, 0), |(pool, number)| (pool, number + 1));
         let ahead = (pool..self.blocks.len())

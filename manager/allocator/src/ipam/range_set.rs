@@ -1,9 +1,10 @@
 //! A set of numbers, stored as ranges.
 //!
-//! Ranges, not a bitmap: sequential allocation keeps used numbers together, so a network has few ranges, however many
-//! addresses are in use. A subnet of 2^64 addresses costs only what is used of it, a block of addresses is one
-//! operation, and the next free number is one look-up in a tree. A full bitmap would be scanned word by word. In the
-//! worst case, every other number in use, a number takes 32 bytes.
+//! Ranges, not a bitmap: sequential allocation keeps used numbers together, so a network has few
+//! ranges, however many addresses are in use. A subnet of 2^64 addresses costs only what is used of
+//! it, a block of addresses is one operation, and the next free number is one look-up in a tree. A
+//! full bitmap would be scanned word by word. In the worst case, every other number in use, a
+//! number takes 32 bytes.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,8 @@ impl RangeSet {
         self.run_of(number).is_some()
     }
 
-    /// Inserts all from `first` to `last`. Returns false, without a change, if one of them was present.
+    /// Inserts all from `first` to `last`. Returns false, without a change, if one of them was
+    /// present.
     pub fn insert(&mut self, first: u128, last: u128) -> bool {
         debug_assert!(first <= last);
         let before = self.runs.range(..=last).next_back().map(|(from, to)| (*from, *to));
@@ -42,7 +44,8 @@ impl RangeSet {
         true
     }
 
-    /// Removes all from `first` to `last`. Returns false, without a change, if one of them was missing.
+    /// Removes all from `first` to `last`. Returns false, without a change, if one of them was
+    /// missing.
     pub fn remove(&mut self, first: u128, last: u128) -> bool {
         debug_assert!(first <= last);
         let Some((from, to)) = self.run_of(first).filter(|(_, to)| *to >= last) else {

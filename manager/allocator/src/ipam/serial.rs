@@ -29,7 +29,8 @@ impl SerialNumbers {
         }
     }
 
-    /// The next free number after the last allocated one, wrapping around; `None` if all are allocated.
+    /// The next free number after the last allocated one, wrapping around; `None` if all are
+    /// allocated.
     pub fn assign(&mut self) -> Option<u128> {
         let after = self.cursor.and_then(|cursor| cursor.checked_add(1));
         let from = after.filter(|from| (self.first..=self.last).contains(from));
@@ -41,8 +42,8 @@ impl SerialNumbers {
         Some(number)
     }
 
-    /// Allocates a given number, which may lie outside the bounds. Does not affect the order of the others. False if
-    /// it is allocated.
+    /// Allocates a given number, which may lie outside the bounds. Does not affect the order of the
+    /// others. False if it is allocated.
     pub fn claim(&mut self, number: u128) -> bool {
         !self.taken.contains(number) && {
             self.mark(number);
@@ -50,8 +51,9 @@ impl SerialNumbers {
         }
     }
 
-    /// Restores a number that an earlier instance allocated. Until the first new allocation, the search continues
-    /// after the highest restored number, where the earlier instance most likely stopped. False if it is allocated.
+    /// Restores a number that an earlier instance allocated. Until the first new allocation, the
+    /// search continues after the highest restored number, where the earlier instance most likely
+    /// stopped. False if it is allocated.
     pub fn restore(&mut self, number: u128) -> bool {
         let taken = self.claim(number);
         if taken && !self.given && (self.first..=self.last).contains(&number) {

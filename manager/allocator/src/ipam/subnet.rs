@@ -22,7 +22,8 @@ pub(super) struct Addresses {
 }
 
 impl Addresses {
-    /// Makes the subnet that was asked for out of `net`, with its gateway and its reserved addresses.
+    /// Makes the subnet that was asked for out of `net`, with its gateway and its reserved
+    /// addresses.
     pub fn new(
         network: NetworkId,
         net: IpNet,
@@ -146,8 +147,9 @@ impl Addresses {
     }
 }
 
-/// The address that engines use for their load balancers in an IPv6 subnet: the first free one, whatever the managers
-/// allocate. In IPv4 they use the address that the managers allocated to the node.
+/// The address that engines use for their load balancers in an IPv6 subnet: the first free one,
+/// whatever the managers allocate. In IPv4 they use the address that the managers allocated to the
+/// node.
 pub fn engine_load_balancer_address(
     net: &IpNet,
     range: Option<&IpNet>,

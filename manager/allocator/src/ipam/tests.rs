@@ -1,4 +1,5 @@
-//! Scripts for address management as a whole, and random steps against a model that keeps every address in a plain map.
+//! Scripts for address management as a whole, and random steps against a model that keeps every
+//! address in a plain map.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +24,8 @@ fn ipam(pools: &str, size: u32) -> Ipam {
     Ipam::new(DefaultPools::parse(&pools, size).unwrap())
 }
 
-/// "10.1.0.0/16 10.1.2.0/24>10.1.0.1!10.1.2.3,10.1.2.4": subnet, range, gateway, reserved; "-" leaves the subnet to the pools.
+/// "10.1.0.0/16 10.1.2.0/24>10.1.0.1!10.1.2.3,10.1.2.4": subnet, range, gateway, reserved; "-"
+/// leaves the subnet to the pools.
 fn request(text: &str) -> SubnetRequest {
     let (text, reserved) = text.split_once('!').unwrap_or((text, ""));
     let (text, gateway) = text.split_once('>').unwrap_or((text, ""));
@@ -103,7 +105,8 @@ fn networks_get_the_subnets_that_they_name_or_a_free_block() {
 fn gateways_ranges_and_reserved_addresses_lie_in_their_subnet() {
     for (asked, expected) in [
         ("10.1.0.0/16>10.1.255.254", "10.1.0.0/16>10.1.255.254"),
-        // As Docker does: the first address of the range, also when it looks like that of a network.
+        // As Docker does: the first address of the range, also when it looks like that of a
+        // network.
         ("10.1.0.0/16 10.1.2.0/24", "10.1.0.0/16>10.1.2.0"),
         ("10.1.0.0/16 10.1.0.0/24", "10.1.0.0/16>10.1.0.1"),
         ("10.1.0.0/16!10.1.0.1,10.1.0.2", "10.1.0.0/16>10.1.0.3"),
@@ -331,7 +334,8 @@ fn a_new_leader_goes_on_behind_what_is_held() {
     for (owner, address) in [("a", "10.1.0.2"), ("d", "10.1.0.5"), ("c", "10.1.0.4")] {
         ipam.claim(&n, task(owner), ip(address)).unwrap();
     }
-    // Not .3, which may have become free a moment ago; and a reserved address or a gateway says nothing about that.
+    // Not .3, which may have become free a moment ago; and a reserved address or a gateway says
+    // nothing about that.
     assert_eq!(text(ipam.assign(&n, task("e"), None)), "10.1.0.6/24");
     ipam.claim(&n, task("x"), ip("10.1.0.100")).unwrap();
     assert_eq!(text(ipam.assign(&n, task("f"), None)), "10.1.0.7/24");
@@ -599,8 +603,8 @@ proptest! {
         compare(shape, steps)?;
     }
 
-    /// Networks come and go: no two subnets ever overlap, a block is refused only when none is free and is the next free
-    /// one after the last otherwise, and all of the space is free at the end.
+    /// Networks come and go: no two subnets ever overlap, a block is refused only when none is free
+    /// and is the next free one after the last otherwise, and all of the space is free at the end.
     #[test]
     fn subnets_never_overlap_and_none_is_lost(
         steps in prop::collection::vec((0..10_u8, prop::option::of((22..29_u8, 0..1024_u32))), 1..80)

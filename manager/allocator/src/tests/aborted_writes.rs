@@ -1,4 +1,5 @@
-//! Changes of leader, and writes that are refused: the memory of what was given is thrown away and made anew.
+//! Changes of leader, and writes that are refused: the memory of what was given is thrown away and
+//! made anew.
 
 use super::*;
 

@@ -1,9 +1,10 @@
-//! Random histories: everything that changes networks and what is on them, in any order, with writes in flight, refused and in
-//! doubt, and changes of leader in between. After each step nothing that is committed may disagree; whenever all is quiet, the
-//! leader's memory is what the store says and a new leader finds nothing to do; and at the end everything is free.
+//! Random histories: everything that changes networks and what is on them, in any order, with
+//! writes in flight, refused and in doubt, and changes of leader in between. After each step
+//! nothing that is committed may disagree; whenever all is quiet, the leader's memory is what the
+//! store says and a new leader finds nothing to do; and at the end everything is free.
 //!
-//! `SKEP_ALLOCATOR_STEPS=1000000 cargo test --release -p skep-allocator random_histories` makes more steps;
-//! `SKEP_ALLOCATOR_SEED=42` runs one history.
+//! `SKEP_ALLOCATOR_STEPS=1000000 cargo test --release -p skep-allocator
+//! random_histories` makes more steps; `SKEP_ALLOCATOR_SEED=42` runs one history.
 
 use std::{
     collections::VecDeque,
@@ -134,8 +135,8 @@ impl History {
         }
     }
 
-    /// Another manager leads, and then this one again: of what was in flight, some was committed all the same. A new leader
-    /// begins without a memory; `again` is the same one, which goes on.
+    /// Another manager leads, and then this one again: of what was in flight, some was committed
+    /// all the same. A new leader begins without a memory; `again` is the same one, which goes on.
     fn change_leader(&mut self, again: bool) {
         let queue = std::mem::take(&mut *self.log.queue.lock());
         let survive = self.rng.random_range(0..=queue.len());

@@ -1,5 +1,5 @@
-//! Nobody waits for what is there: each of these wishes was once forgotten. That something becomes free is heard of once, so
-//! whoever it may help has to be found then.
+//! Nobody waits for what is there: each of these wishes was once forgotten. That something becomes
+//! free is heard of once, so whoever it may help has to be found then.
 
 use skep_proto::swarmkit::endpoint_spec::ResolutionMode;
 use skep_store::UpdateError;
@@ -8,7 +8,8 @@ use super::*;
 
 const PENDING: &str = "pending task scheduling ";
 
-/// Takes a write back: the memory of what was given is made anew at its next use, from what the store says then.
+/// Takes a write back: the memory of what was given is made anew at its next use, from what the
+/// store says then.
 async fn take_back(running: &Running) {
     let taken_back = running.store.update(|tx| {
         tx.create(task("taken-back", "", &[])).unwrap();
@@ -96,7 +97,8 @@ async fn a_task_is_tried_even_if_what_became_free_seems_to_be_given_again() {
     running.until("holds", PENDING).await;
     running.create_tasks(vec![task("waits", "", &["small"])]).await;
     running.settle().await;
-    // A replacement gets the address of the one that ends, and then neither is written: the memory says that it is held.
+    // A replacement gets the address of the one that ends, and then neither is written: the memory
+    // says that it is held.
     take_back(&running).await;
     let replaced = running.store.update(|tx| {
         ends(tx, "holds");
@@ -120,7 +122,8 @@ async fn a_network_gets_a_subnet_whatever_the_memory_knew_when_the_last_task_on_
     running.put(sized("new", &["10.9.0.0/24"])).await;
     running.create_tasks(vec![task("waits", "", &["new"])]).await;
     running.settle().await;
-    // The memory is made anew in the very transaction in which the task ends, and never held its address.
+    // The memory is made anew in the very transaction in which the task ends, and never held its
+    // address.
     take_back(&running).await;
     let cache = running.cache.clone();
     let ended = running.store.update(|tx| {

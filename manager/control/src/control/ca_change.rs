@@ -1,4 +1,5 @@
-//! The boundary to the certificate authority: what becomes of the root when the cluster's CA config changes.
+//! The boundary to the certificate authority: what becomes of the root when the cluster's CA config
+//! changes.
 
 use async_trait::async_trait;
 use skep_proto::swarmkit::{CaConfig, Cluster, RootCa};
@@ -17,9 +18,10 @@ pub enum CaChangeError {
 /// Decides about roots.
 #[async_trait]
 pub trait CaChange: Send + Sync + 'static {
-    /// The root that the cluster should have when its CA config becomes `wanted`: the present one when nothing changes,
-    /// the present one with a rotation to a new root, or without the rotation that was going on. Writes nothing. It may
-    /// ask external CAs, so it runs before the transaction; what it returns is written only if the cluster is still the
-    /// one that it was given.
+    /// The root that the cluster should have when its CA config becomes `wanted`: the present one
+    /// when nothing changes, the present one with a rotation to a new root, or without the rotation
+    /// that was going on. Writes nothing. It may ask external CAs, so it runs before the
+    /// transaction; what it returns is written only if the cluster is still the one that it was
+    /// given.
     async fn change(&self, cluster: &Cluster, wanted: &CaConfig) -> Result<RootCa, CaChangeError>;
 }

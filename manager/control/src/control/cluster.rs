@@ -40,8 +40,8 @@ pub(super) async fn list(
     Ok(ListClustersResponse { clusters: clusters.iter().map(redact::cluster).collect() })
 }
 
-/// Replaces the cluster's spec, starts what follows from it (a root rotation, locking, unlocking) and makes the keys anew
-/// that `rotation` names.
+/// Replaces the cluster's spec, starts what follows from it (a root rotation, locking, unlocking)
+/// and makes the keys anew that `rotation` names.
 pub(super) async fn update(
     control: &ControlService,
     request: UpdateClusterRequest,
@@ -53,7 +53,8 @@ pub(super) async fn update(
         let view = control.read().await?;
         let based_on: Cluster = at_version(&view, &request.cluster_id, version)?;
         let current = wanted::<Cluster>(&view, &request.cluster_id)?;
-        // The new root is decided on what the client has seen; the store asks the same again when it is written.
+        // The new root is decided on what the client has seen; the store asks the same again when
+        // it is written.
         let index = |cluster: &Cluster| {
             cluster.meta.and_then(|meta| meta.version).map_or(0, |version| version.index)
         };
@@ -117,7 +118,8 @@ fn rotate_join_tokens(cluster: &mut Cluster, rotation: &KeyRotation) {
     }
 }
 
-/// A locked cluster has one unlock key, made when it becomes locked or on demand; an unlocked one has none.
+/// A locked cluster has one unlock key, made when it becomes locked or on demand; an unlocked one
+/// has none.
 fn lock_or_unlock(cluster: &mut Cluster, rotate: bool) {
     let locked = cluster
         .spec

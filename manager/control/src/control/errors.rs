@@ -1,8 +1,10 @@
-//! What a Control method answers when it does not do what was asked, and the one place that turns that into gRPC.
+//! What a Control method answers when it does not do what was asked, and the one place that turns
+//! that into gRPC.
 //!
-//! Engines turn the codes into HTTP, and some clients match on texts, so both are part of the contract: missing is
-//! NotFound, taken is AlreadyExists, malformed and "still in use" are InvalidArgument, what the cluster's state does not
-//! allow is FailedPrecondition, and a stale version is Unknown with the text "update out of sequence".
+//! Engines turn the codes into HTTP, and some clients match on texts, so both are part of the
+//! contract: missing is NotFound, taken is AlreadyExists, malformed and "still in use" are
+//! InvalidArgument, what the cluster's state does not allow is FailedPrecondition, and a stale
+//! version is Unknown with the text "update out of sequence".
 
 use skep_objects::quote::shown;
 use skep_raft_group::RaftGroupError;

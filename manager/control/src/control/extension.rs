@@ -43,8 +43,8 @@ pub(super) async fn create(
     Ok(CreateExtensionResponse { extension: Some(Extension::clone(&extension)) })
 }
 
-/// Removes an extension that has no resources. (SwarmKit asks for resources whose kind is the extension's id, though
-/// kinds are names, and so answers with an internal error instead.)
+/// Removes an extension that has no resources. (SwarmKit asks for resources whose kind is the
+/// extension's id, though kinds are names, and so answers with an internal error instead.)
 pub(super) async fn remove(
     control: &ControlService,
     request: RemoveExtensionRequest,

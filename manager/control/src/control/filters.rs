@@ -1,4 +1,5 @@
-//! Filters of lists: what every kind of object is filtered by. Values of one filter are alternatives, filters add up.
+//! Filters of lists: what every kind of object is filtered by. Values of one filter are
+//! alternatives, filters add up.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -86,7 +87,8 @@ impl<'a> Filter<'a> {
         self.list_by(self.by(), tables, labels, admits, |object| T::clone(object))
     }
 
-    /// Like [`list`](Self::list), with another question to an index that covers the filter, and another way to `take` an object.
+    /// Like [`list`](Self::list), with another question to an index that covers the filter, and
+    /// another way to `take` an object.
     pub(super) fn list_by<T: Object, R>(
         &self,
         by: By,

@@ -1,9 +1,11 @@
-//! The Control service: the operator's view of the cluster's objects, with the validation of what comes in.
+//! The Control service: the operator's view of the cluster's objects, with the validation of what
+//! comes in.
 //!
-//! One file per kind of object. A method checks its request ([`validate`]), then runs one transaction in which everything
-//! that it decided on is asked again: whether names and ports are free, references exist, nothing uses what is removed.
-//! So a failed call leaves nothing behind, and two calls cannot both win. Reads wait for a read barrier of the raft group,
-//! so they see every write that was acknowledged before. Replies carry no secret (`redact`).
+//! One file per kind of object. A method checks its request ([`validate`]), then runs one
+//! transaction in which everything that it decided on is asked again: whether names and ports are
+//! free, references exist, nothing uses what is removed. So a failed call leaves nothing behind,
+//! and two calls cannot both win. Reads wait for a read barrier of the raft group, so they see
+//! every write that was acknowledged before. Replies carry no secret (`redact`).
 //!
 //! Only the leader serves these methods; on other managers the gateway passes the calls on.
 
@@ -76,8 +78,8 @@ struct Shared {
 }
 
 impl ControlService {
-    /// A service over the store and the raft group. `ca` decides about new roots; ids of new objects come from `rng`.
-    /// Times of objects are those of the store's clock.
+    /// A service over the store and the raft group. `ca` decides about new roots; ids of new
+    /// objects come from `rng`. Times of objects are those of the store's clock.
     pub fn new(
         store: Store,
         group: Arc<dyn RaftGroup>,
@@ -89,7 +91,8 @@ impl ControlService {
         ControlService { shared: Arc::new(shared), origin: None, author: Author::default() }
     }
 
-    /// The same service without read barriers. It reads on any manager and without a quorum, but may miss recent writes.
+    /// The same service without read barriers. It reads on any manager and without a quorum, but
+    /// may miss recent writes.
     pub fn stale(&self) -> ControlService {
         let shared = Shared { queries: self.shared.queries.stale(), ..Shared::clone(&self.shared) };
         ControlService { shared: Arc::new(shared), ..self.clone() }
@@ -110,9 +113,9 @@ impl ControlService {
         Ok(self.shared.store.view())
     }
 
-    /// Computes an answer on a view that holds every write acknowledged before the call. If it `visits` many objects, that
-    /// happens on a blocking thread and only a few times at once, so that heartbeats and writes need not
-    /// wait for lists.
+    /// Computes an answer on a view that holds every write acknowledged before the call. If it
+    /// `visits` many objects, that happens on a blocking thread and only a few times at once, so
+    /// that heartbeats and writes need not wait for lists.
     async fn query<R: Send + 'static>(
         &self,
         visits: usize,
@@ -125,7 +128,8 @@ impl ControlService {
         Ok(Response::new(compute(&view)?))
     }
 
-    /// How many objects a question to an index visits, as far as [`query`](Self::query) needs to know.
+    /// How many objects a question to an index visits, as far as [`query`](Self::query) needs to
+    /// know.
     fn visits<T: Object>(&self, by: By) -> usize {
         self.shared.store.view().count_up_to::<T>(by, INLINE_VISITS_MAX + 1)
     }
@@ -179,8 +183,8 @@ fn id_of<T: Object>(object: &T) -> Result<T::Id, ControlError> {
     id.map(T::Id::from).map_err(|_| ControlError::not_found(T::KIND, object.id()))
 }
 
-/// A copy of the object with this id that carries the version which the client read, so that the store refuses it when the
-/// object has changed since.
+/// A copy of the object with this id that carries the version which the client read, so that the
+/// store refuses it when the object has changed since.
 fn at_version<T: Object>(
     tables: &Tables,
     id: &str,

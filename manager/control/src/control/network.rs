@@ -108,7 +108,8 @@ pub fn fits(tables: &Tables, network: &Network) -> Result<(), ControlError> {
         .map_err(|why| ControlError::argument(why.to_string()))
 }
 
-/// Removes a network that nothing is attached to, or the ingress network when no service publishes ports by it.
+/// Removes a network that nothing is attached to, or the ingress network when no service publishes
+/// ports by it.
 pub(super) async fn remove(
     control: &ControlService,
     request: RemoveNetworkRequest,

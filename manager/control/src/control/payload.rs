@@ -1,7 +1,8 @@
-//! Secrets and configs: named data of which only the labels can change. Replies never contain the data of a secret.
+//! Secrets and configs: named data of which only the labels can change. Replies never contain the
+//! data of a secret.
 //!
-//! [`new`], [`update_labels`] and [`remove`] hold the rules, and work within any transaction. The modules [`secret`] and
-//! [`config`] wrap them as rpcs.
+//! [`new`], [`update_labels`] and [`remove`] hold the rules, and work within any transaction. The
+//! modules [`secret`] and [`config`] wrap them as rpcs.
 
 use std::sync::Arc;
 
@@ -115,13 +116,14 @@ impl Payload for Config {
     }
 }
 
-/// Validates a spec and returns the object for [`Tx::create`], which checks that the name is free. It needs no
-/// transaction, so that parsing a large template does not delay other writes.
+/// Validates a spec and returns the object for [`Tx::create`], which checks that the name is free.
+/// It needs no transaction, so that parsing a large template does not delay other writes.
 pub fn new<T: Payload>(id: String, spec: &Option<T::Spec>) -> Result<T, ControlError> {
     Ok(T::validated(id, spec)?)
 }
 
-/// Replaces the labels of an object. The name in `spec` must be unchanged; data and drivers must be unchanged or omitted.
+/// Replaces the labels of an object. The name in `spec` must be unchanged; data and drivers must be
+/// unchanged or omitted.
 pub fn update_labels<T: Payload>(
     tx: &mut Tx,
     id: &str,
@@ -153,7 +155,8 @@ pub fn remove<T: Payload>(tx: &mut Tx, id: &str) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// Defines the module with the rpcs of one kind. The messages of both kinds differ only in their names.
+/// Defines the module with the rpcs of one kind. The messages of both kinds differ only in their
+/// names.
 macro_rules! rpcs {
     (
         $one:ident: $Kind:ident { $many:ident, $id:ident, $version:ident }

@@ -67,7 +67,8 @@ pub(super) async fn create(
     Ok(CreateResourceResponse { resource: Some(Resource::clone(&resource)) })
 }
 
-/// Changes a resource's annotations, its payload, or both: what the request leaves out stays. The name does not change.
+/// Changes a resource's annotations, its payload, or both: what the request leaves out stays. The
+/// name does not change.
 pub(super) async fn update(
     control: &ControlService,
     request: UpdateResourceRequest,

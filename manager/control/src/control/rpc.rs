@@ -1,4 +1,5 @@
-//! The gRPC methods. Each calls the handler of its kind with a service that carries the request's origin, and maps the error.
+//! The gRPC methods. Each calls the handler of its kind with a service that carries the request's
+//! origin, and maps the error.
 
 use skep_proto::swarmkit::{self, control_server::Control};
 use tonic::{Request, Response, Status};

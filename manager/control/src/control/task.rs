@@ -67,8 +67,8 @@ pub(super) async fn find<R: Send + 'static>(
     control.query(visits, found).await
 }
 
-/// The narrowest question to an index that covers the filters. Clients ask for the tasks of one service or node all the
-/// time.
+/// The narrowest question to an index that covers the filters. Clients ask for the tasks of one
+/// service or node all the time.
 fn by(filter: &Filter, own: &Filters) -> By {
     // An id that is none belongs to no task.
     match filter.by() {
@@ -94,7 +94,8 @@ fn admits(tables: &Tables, filters: &Filters, task: &Task) -> bool {
         && (!filters.up_to_date || up_to_date(tables, task))
 }
 
-/// Whether a task needs one of these runtimes, which are in lower case. Without any, every task does.
+/// Whether a task needs one of these runtimes, which are in lower case. Without any, every task
+/// does.
 pub(super) fn needs_runtime(spec: Option<&TaskSpec>, runtimes: &[String]) -> bool {
     let needed: Cow<str> = match spec.and_then(|spec| spec.runtime.as_ref()) {
         Some(Runtime::Container(_)) => "container".into(),
@@ -105,7 +106,8 @@ pub(super) fn needs_runtime(spec: Option<&TaskSpec>, runtimes: &[String]) -> boo
     runtimes.is_empty() || runtimes.iter().any(|runtime| *runtime == needed)
 }
 
-/// The task is what its service asks for now. How an image is pulled does not count: the container is the same.
+/// The task is what its service asks for now. How an image is pulled does not count: the container
+/// is the same.
 fn up_to_date(tables: &Tables, task: &Task) -> bool {
     let Some(service) = tables.get_text::<Service>(&task.service_id) else { return false };
     if task.spec_version.is_some() && task.spec_version == service.spec_version {

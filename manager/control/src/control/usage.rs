@@ -16,8 +16,9 @@ pub(super) fn users(tables: &Tables, reference: By) -> Option<String> {
     Some(listed(services.chain(tasks))?.1)
 }
 
-/// "the following services: web, db …", or the living tasks if no service refers to it, or `None`. Clients match on this
-/// text. Tasks of a removed service are about to stop and do not count: `docker stack rm` removes secrets right after services.
+/// "the following services: web, db …", or the living tasks if no service refers to it, or `None`.
+/// Clients match on this text. Tasks of a removed service are about to stop and do not count:
+/// `docker stack rm` removes secrets right after services.
 pub(super) fn following(tables: &Tables, reference: By) -> Option<String> {
     let services = listed(services(tables, reference.clone()).map(str::to_owned));
     let stays = |task: &&Task| {
@@ -30,7 +31,8 @@ pub(super) fn following(tables: &Tables, reference: By) -> Option<String> {
     Some(format!("the following {what}{plural}: {names}"))
 }
 
-/// The names of the services that refer to it. While canaries run, the stable spec counts too: tasks restart with it.
+/// The names of the services that refer to it. While canaries run, the stable spec counts too:
+/// tasks restart with it.
 fn services(tables: &Tables, reference: By) -> impl Iterator<Item = &str> {
     let current = tables.find::<Service>(reference.clone());
     let is_stable_user = move |service: &&Arc<Service>| {

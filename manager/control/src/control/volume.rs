@@ -100,8 +100,8 @@ fn changes_allowed(own: Option<&VolumeSpec>, given: &VolumeSpec) -> bool {
     own.is_none_or(|own| fixed(own) == fixed(given))
 }
 
-/// Removes a volume that is not in use, or by force. One that a plugin has made is marked, and goes when the plugin has
-/// deleted it.
+/// Removes a volume that is not in use, or by force. One that a plugin has made is marked, and goes
+/// when the plugin has deleted it.
 pub(super) async fn remove(
     control: &ControlService,
     request: RemoveVolumeRequest,

@@ -12,12 +12,13 @@ use skep_store::{Action, Change, Commit, Event, Object};
 
 use crate::control::redact;
 
-/// Room for events in one message, in bytes: peers take messages of 4 MiB, and one event (an object of at most 1.5 MiB, new
-/// and old) may come on top. Only a restored snapshot needs more than one message.
+/// Room for events in one message, in bytes: peers take messages of 4 MiB, and one event (an object
+/// of at most 1.5 MiB, new and old) may come on top. Only a restored snapshot needs more than one
+/// message.
 pub(super) const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
 
-/// The messages of a commit: one, unless it is very large. Only the last one has the version, so that a resumed
-/// client gets commits whole.
+/// The messages of a commit: one, unless it is very large. Only the last one has the version, so
+/// that a resumed client gets commits whole.
 pub(super) fn messages(commit: &Commit, old: bool) -> VecDeque<WatchMessage> {
     let mut messages = VecDeque::new();
     let mut current = WatchMessage::default();

@@ -1,11 +1,12 @@
 //! The Watch service: a stream of the store's commits.
 //!
-//! Every manager serves it from its own store, so a follower's stream may lag behind the leader's. The stream begins
-//! with an empty message; everything committed afterwards is included. Then each commit with selected events is one
-//! message, with the version for resuming. Secrets are redacted as in the Control service.
+//! Every manager serves it from its own store, so a follower's stream may lag behind the leader's.
+//! The stream begins with an empty message; everything committed afterwards is included. Then each
+//! commit with selected events is one message, with the version for resuming. Secrets are redacted
+//! as in the Control service.
 //!
-//! A slow client is not buffered without limit: the store's watcher gives up, and the stream ends with an error that
-//! names the version to resume from.
+//! A slow client is not buffered without limit: the store's watcher gives up, and the stream ends
+//! with an error that names the version to resume from.
 
 mod message;
 mod selector;

@@ -1,5 +1,5 @@
-//! Translates a client's selection for the store. Impossible ones are refused, so that a client does not wait for
-//! events that cannot occur.
+//! Translates a client's selection for the store. Impossible ones are refused, so that a client
+//! does not wait for events that cannot occur.
 
 use skep_objects::quote::shown;
 use skep_proto::{

@@ -16,7 +16,8 @@ use super::{
     message::{MESSAGE_BYTES_MAX, wire_action, wire_event},
 };
 
-/// Minimum time between two messages that are not full. A message costs as much as a hundred tasks in it.
+/// Minimum time between two messages that are not full. A message costs as much as a hundred tasks
+/// in it.
 const MESSAGE_INTERVAL: Duration = Duration::from_millis(25);
 
 #[tonic::async_trait]

@@ -1,7 +1,8 @@
-//! Mass failures and leaders that stall, in virtual time: which nodes are declared down, and how fast.
+//! Mass failures and leaders that stall, in virtual time: which nodes are declared down, and how
+//! fast.
 //!
-//! `SKEP_SIM_NODES=100000 cargo test --release -p skep-dispatcher simulation` runs it with more nodes, and for every share
-//! of silent nodes.
+//! `SKEP_SIM_NODES=100000 cargo test --release -p skep-dispatcher simulation` runs it with more
+//! nodes, and for every share of silent nodes.
 
 use std::ops::RangeInclusive;
 

@@ -10,7 +10,8 @@ use super::*;
 /// An address of this machine that no other test uses.
 const ENGINE: &str = "127.79.46.1";
 
-/// Opens a session as an engine on [`ENGINE`] does, and returns what tells that its connection is closed.
+/// Opens a session as an engine on [`ENGINE`] does, and returns what tells that its connection is
+/// closed.
 async fn engine_session(running: &Running, session_id: &str) -> (Messages, OnDisconnect) {
     let message = SessionRequest { session_id: session_id.into(), ..Default::default() };
     let mut request = from_addr("w", &format!("{ENGINE}:4711"), message);

@@ -1,4 +1,5 @@
-//! The whole dispatcher, with a real store and virtual time: what nodes see, and what is recorded of them.
+//! The whole dispatcher, with a real store and virtual time: what nodes see, and what is recorded
+//! of them.
 
 mod assignments;
 mod lost_nodes;

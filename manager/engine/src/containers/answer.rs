@@ -1,4 +1,5 @@
-//! Answers one call of a manager. It reaches only the container of the task that it names, and that container's execs.
+//! Answers one call of a manager. It reaches only the container of the task that it names, and that
+//! container's execs.
 
 use std::{
     future::pending,
@@ -37,7 +38,8 @@ pub struct Answerer {
 }
 
 impl Answerer {
-    /// Does not return once the manager has the stream: the manager ends the call when it has read everything.
+    /// Does not return once the manager has the stream: the manager ends the call when it has read
+    /// everything.
     pub async fn answer(self, command: NodeCommand, channel: Channel) {
         let (sender, frames) = FrameSender::new(Kind::AnswerTo(command.call_id));
         let input = match NodeLinksClient::new(channel).answer(frames).await {
@@ -122,7 +124,8 @@ impl Answerer {
         }
     }
 
-    /// The engine's description of the container, if that is the task's, and has the exec that the call names.
+    /// The engine's description of the container, if that is the task's, and has the exec that the
+    /// call names.
     async fn container(&self, call: &ContainerCall, id: &str) -> Result<Value, Status> {
         let container = self.inspect("containers", id).await?;
         if call.task_id.is_empty()
@@ -138,7 +141,8 @@ impl Answerer {
         Ok(container)
     }
 
-    /// Older engines set `OOMKilled` only when the container ends. They remember their last 256 events.
+    /// Older engines set `OOMKilled` only when the container ends. They remember their last 256
+    /// events.
     async fn has_oom_event(&self, container_id: &str) -> bool {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let filters =

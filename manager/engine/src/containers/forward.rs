@@ -1,5 +1,5 @@
-//! Connects to a port from within a container's network namespace. That also reaches a program that listens only on loopback,
-//! and needs nothing in the image.
+//! Connects to a port from within a container's network namespace. That also reaches a program that
+//! listens only on loopback, and needs nothing in the image.
 
 use std::{
     fs::File,

@@ -1,4 +1,5 @@
-//! The side of a daemon that has an engine: it samples the engine's tasks, and answers the calls of managers.
+//! The side of a daemon that has an engine: it samples the engine's tasks, and answers the calls of
+//! managers.
 
 mod answer;
 mod forward;
@@ -30,7 +31,8 @@ use skep_node::{
     node::Node,
 };
 
-/// Links the daemon's node to its managers whenever it is in a swarm. Returns when the daemon has ended; safe to drop.
+/// Links the daemon's node to its managers whenever it is in a swarm. Returns when the daemon has
+/// ended; safe to drop.
 pub async fn run(daemon: &Daemon, config: &EngineConfig) {
     let mut states = daemon.watch_state();
     loop {

@@ -1,4 +1,5 @@
-//! The engine's counters for one container, and the usage between two readings, computed as `docker stats` does.
+//! The engine's counters for one container, and the usage between two readings, computed as
+//! `docker stats` does.
 
 use serde_json::Value;
 use skep_proto::skep::ResourceUsage;

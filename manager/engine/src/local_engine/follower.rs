@@ -65,7 +65,8 @@ impl Follower {
     }
 
     pub async fn pass(&mut self, options: &Mutex<EngineJoinOptions>) -> Result<(), Problem> {
-        // The token is for one join as a worker. An engine that the operator takes out of the swarm later stays out.
+        // The token is for one join as a worker. An engine that the operator takes out of the swarm
+        // later stays out.
         let is_token_spent = |node: Arc<Node>| {
             let is_current = node.identity().node_id.as_str() == self.membership.daemon_id;
             node.manager().is_some() || (is_current && self.membership.is_paired)
@@ -176,8 +177,8 @@ impl Follower {
         result
     }
 
-    /// Whether the engine joins and leaves with the daemon. An upgrade turns on `--engine auto`, and that must not put
-    /// tasks on a dedicated manager.
+    /// Whether the engine joins and leaves with the daemon. An upgrade turns on `--engine auto`,
+    /// and that must not put tasks on a dedicated manager.
     fn follows(&self) -> bool {
         let files = NodeFiles::new(&self.daemon.config().state_dir);
         self.config.follows && (!self.config.is_auto || files.allows_auto_engine())

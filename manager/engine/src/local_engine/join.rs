@@ -82,14 +82,16 @@ fn is_manager(daemon: &GetStatusResponse) -> bool {
     daemon.role == Role::Manager.organizational_unit()
 }
 
-/// The address by which other machines know this one; the engine has the same. None if it is a name, or not known.
+/// The address by which other machines know this one; the engine has the same. None if it is a
+/// name, or not known.
 fn advertised_ip(daemon: &GetStatusResponse) -> Option<IpAddr> {
     let (host, _) = daemon.advertise_addr.rsplit_once(':')?;
     let ip: IpAddr = host.trim_matches(['[', ']']).parse().ok()?;
     (!ip.is_unspecified()).then_some(ip)
 }
 
-/// Where the engine can reach a manager, best first. That of this machine may advertise an address that only others reach.
+/// Where the engine can reach a manager, best first. That of this machine may advertise an address
+/// that only others reach.
 fn managers(daemon: &GetStatusResponse) -> Vec<String> {
     if !is_manager(daemon) {
         return daemon.managers.iter().map(|manager| manager.addr.clone()).collect();

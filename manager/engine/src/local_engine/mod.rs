@@ -1,7 +1,9 @@
-//! The Docker Engine of this machine: it follows the daemon into its swarm and out of it, and is paired with it.
+//! The Docker Engine of this machine: it follows the daemon into its swarm and out of it, and is
+//! paired with it.
 //!
-//! Nothing is stored here. Each pass (`follower`) compares what the two report, so it does not matter which of them was
-//! restarted, started late or was reset. An engine in another swarm is left alone. The leader's side is [`skep_services::pairing`].
+//! Nothing is stored here. Each pass (`follower`) compares what the two report, so it does not
+//! matter which of them was restarted, started late or was reset. An engine in another swarm is
+//! left alone. The leader's side is [`skep_services::pairing`].
 
 mod follower;
 mod join;
@@ -37,7 +39,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Interval for noticing a leader that knows pairs. A takeover waits for that.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(3);
-/// How long `init`, `join` and `leave` wait for the engine. After that it follows in the background.
+/// How long `init`, `join` and `leave` wait for the engine. After that it follows in the
+/// background.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Which engine the daemon pairs with, and how.
@@ -45,7 +48,8 @@ const FOLLOW_TIMEOUT: Duration = Duration::from_secs(40);
 pub struct EngineConfig {
     /// The engine's socket.
     pub socket: PathBuf,
-    /// Whether the engine joins and leaves with the daemon. If not, it is paired only if it is in the swarm anyway.
+    /// Whether the engine joins and leaves with the daemon. If not, it is paired only if it is in
+    /// the swarm anyway.
     pub follows: bool,
     /// Whether `--engine auto` found it.
     pub is_auto: bool,
@@ -55,7 +59,8 @@ pub struct EngineConfig {
     pub access: ContainerAccess,
 }
 
-/// Gives the daemon its engine, if it has one. The returned future keeps the two paired, and the node linked to its managers, until `shutdown`.
+/// Gives the daemon its engine, if it has one. The returned future keeps the two paired, and the
+/// node linked to its managers, until `shutdown`.
 pub fn start(
     config: Option<EngineConfig>,
     daemon: Daemon,

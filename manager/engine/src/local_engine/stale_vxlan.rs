@@ -1,8 +1,9 @@
 //! Deletes the VXLAN interfaces that the engine leaves behind.
 //!
-//! The engine creates the interface of an overlay network in the machine's network namespace, and moves it to the
-//! network's own. To remove it, it moves it back first. If the engine exits at that moment, as it may in any restart, the
-//! interface stays. From then on the engine rejects every task of the network, until the machine reboots.
+//! The engine creates the interface of an overlay network in the machine's network namespace, and
+//! moves it to the network's own. To remove it, it moves it back first. If the engine exits at that
+//! moment, as it may in any restart, the interface stays. From then on the engine rejects every
+//! task of the network, until the machine reboots.
 
 use std::{fs, process::Command, time::Duration};
 
@@ -14,7 +15,8 @@ use tracing::warn;
 
 /// Short, so that the interface is usually gone before a restarted engine needs its ID.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// An interface is stale if it is still there after this time. The engine moves one that it uses within milliseconds.
+/// An interface is stale if it is still there after this time. The engine moves one that it uses
+/// within milliseconds.
 const CONFIRM_DELAY: Duration = Duration::from_secs(2);
 /// Delay after a failure, which usually lasts until an operator acts.
 const RETRY_DELAY: Duration = Duration::from_secs(15);
@@ -97,7 +99,8 @@ fn unused_of_engine(json: &[u8]) -> anyhow::Result<Vec<Interface>> {
     Ok(interfaces.filter(|interface| interface.is_of_engine() && interface.is_unused()).collect())
 }
 
-/// The engine's names are `vx-`, the VXLAN ID in six hexadecimal digits, `-`, and five characters of the network's ID.
+/// The engine's names are `vx-`, the VXLAN ID in six hexadecimal digits, `-`, and five characters
+/// of the network's ID.
 fn id_in_name(name: &str) -> Option<u32> {
     let (id, network) = name.strip_prefix("vx-")?.split_once('-')?;
     u32::from_str_radix(id, 16).ok().filter(|_| (id.len(), network.len()) == (6, 5))

@@ -4,8 +4,8 @@ use std::{path::Path, process::Command};
 
 use tokio::task::spawn_blocking;
 
-/// Whether the operator has stopped the engine while systemd still holds its socket. A connection would start it again, so
-/// background work must not connect.
+/// Whether the operator has stopped the engine while systemd still holds its socket. A connection
+/// would start it again, so background work must not connect.
 pub async fn is_stopped(socket: &Path) -> bool {
     let is_system_socket =
         ["/run", "/var/run"].iter().any(|run| socket.parent() == Some(run.as_ref()));

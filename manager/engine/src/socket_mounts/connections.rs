@@ -1,9 +1,11 @@
-//! Closes the keep-alive connections that a container opened to the engine before it got Skep's socket.
+//! Closes the keep-alive connections that a container opened to the engine before it got Skep's
+//! socket.
 //!
-//! A demoted engine would answer their swarm calls with 503 for ever. Streams (logs, events, exec, attach) must stay open,
-//! because their clients may exit. The kernel shows no difference between the two, so the daemon watches a duplicate of
-//! the container's descriptor, without reading or writing. It closes a connection that polls at a regular interval, or on
-//! which it sees the engine's refusal.
+//! A demoted engine would answer their swarm calls with 503 for ever. Streams (logs, events, exec,
+//! attach) must stay open, because their clients may exit. The kernel shows no difference between
+//! the two, so the daemon watches a duplicate of the container's descriptor, without reading or
+//! writing. It closes a connection that polls at a regular interval, or on which it sees the
+//! engine's refusal.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -36,7 +38,8 @@ use super::{containers, process::Process};
 const CONNECTIONS_MAX: usize = 64;
 /// Requests with shorter pauses between them belong to one poll.
 const PAUSE_MIN: Duration = Duration::from_millis(300);
-/// How long a takeover waits for a connection in use: three polls at Traefik's default interval of 15 s.
+/// How long a takeover waits for a connection in use: three polls at Traefik's default interval of
+/// 15 s.
 const POLLING_TIMEOUT: Duration = Duration::from_secs(45);
 /// The duplicate keeps a connection open for up to this long after the container has closed it.
 const CLOSE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -48,7 +51,8 @@ const PEEK_BYTES: usize = 1024;
 pub struct Polling(Arc<Mutex<Vec<Weak<Instant>>>>);
 
 impl Polling {
-    /// Whether a connection is in use and may be closed soon. A demotion now could fail half of a poll.
+    /// Whether a connection is in use and may be closed soon. A demotion now could fail half of a
+    /// poll.
     pub fn is_draining(&self) -> bool {
         self.0
             .lock()
@@ -87,7 +91,8 @@ fn find(engine: &Path, container: &str) -> io::Result<Vec<Connection>> {
     let engine = getpeername(UnixStream::connect(engine)?)?;
     let mut found = HashMap::new();
     for process in Process::all_of(container) {
-        // Processes exit and close files at any time. The read also proves that the ID was not reused.
+        // Processes exit and close files at any time. The read also proves that the ID was not
+        // reused.
         let Some(pid) = Pid::from_raw(process.pid.cast_signed()) else { continue };
         let Ok(pidfd) = pidfd_open(pid, PidfdFlags::empty()) else { continue };
         let Ok(table) = process.read("net/unix") else { continue };
@@ -136,7 +141,8 @@ impl Connection {
 
 /// Waits for a response that refuses a swarm call. It misses those that the client reads first.
 async fn until_refused(socket: &OwnedFd) -> io::Result<()> {
-    // Tokio's pipe types watch one direction only, and keep the blocking mode that is shared with the container.
+    // Tokio's pipe types watch one direction only, and keep the blocking mode that is shared with
+    // the container.
     let responses = pipe::Receiver::from_owned_fd_unchecked(socket.try_clone()?)?;
     let mut buffer = [0; PEEK_BYTES];
     while !responses.ready(Interest::READABLE).await?.is_read_closed() {
@@ -169,7 +175,8 @@ async fn until_between_polls(
         next_request(&requests).await?;
         let interval = replace(&mut start, Instant::now()).elapsed();
         let is_regular = interval.abs_diff(replace(&mut last_interval, interval)) <= interval / 10;
-        // Standard input can be regular too, and the engine does not say which connection carries it.
+        // Standard input can be regular too, and the engine does not say which connection carries
+        // it.
         if is_regular && matches!(containers::has_input_streams(engine).await, Ok(false)) {
             let quiet = until_quiet(&requests, PAUSE_MIN.max(interval / 3));
             if let Ok(result) = timeout(interval * 2, quiet).await {

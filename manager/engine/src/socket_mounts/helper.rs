@@ -1,5 +1,5 @@
-//! Replaces a mount in a running container. Only a process with a single thread can enter a mount namespace, so the
-//! daemon runs its own program for this.
+//! Replaces a mount in a running container. Only a process with a single thread can enter a mount
+//! namespace, so the daemon runs its own program for this.
 
 use std::{
     fs::{self, File},
@@ -87,8 +87,8 @@ impl Replacement {
         // From Linux 6.5 on, the container always has one of the two sockets.
         match attach(&new, &old, MoveMountFlags::MOVE_MOUNT_BENEATH) {
             Ok(()) => detach(&old)?,
-            // An older kernel, or a deleted socket. Mounting on top is no alternative: the kernel removes such a mount
-            // when the socket below it is deleted.
+            // An older kernel, or a deleted socket. Mounting on top is no alternative: the kernel
+            // removes such a mount when the socket below it is deleted.
             Err(Errno::INVAL | Errno::NOENT) => {
                 detach(&old)?;
                 attach(&new, &process.resolve(&self.target)?, MoveMountFlags::empty())
@@ -106,8 +106,8 @@ impl Replacement {
     }
 }
 
-/// Enters the mount namespace of a process. The working directory is then the host's `/proc/self`, because the container
-/// controls all absolute paths.
+/// Enters the mount namespace of a process. The working directory is then the host's `/proc/self`,
+/// because the container controls all absolute paths.
 fn enter(process: &Process) -> Result<(), Obstacle> {
     let failed = cannot("enter its mount namespace");
     let own = File::open("/proc/self").map_err(&failed)?;
@@ -150,15 +150,16 @@ fn check_mount(process: &Process, file: &File) -> Result<(), Obstacle> {
         Some(true) => return Err(Obstacle::SharedParent),
         None => return Err(Obstacle::OtherFile),
     }
-    // A security policy may allow mounting but not unmounting, and then mounts would pile up. An open mount is busy, so
-    // this call changes nothing.
+    // A security policy may allow mounting but not unmounting, and then mounts would pile up. An
+    // open mount is busy, so this call changes nothing.
     match unmount(path_of(file), UnmountFlags::EXPIRE) {
         Ok(()) | Err(Errno::BUSY | Errno::AGAIN) => Ok(()),
         Err(error) => Err(cannot("unmount the old socket")(error)),
     }
 }
 
-/// Whether a mount is inside a shared volume. A container's root can be shared too, but not with the host.
+/// Whether a mount is inside a shared volume. A container's root can be shared too, but not with
+/// the host.
 fn has_shared_parent(mountinfo: &str, id: &str) -> Option<bool> {
     let fields = |id: &str| {
         let line = mountinfo.lines().find(|line| line.split(' ').next() == Some(id))?;

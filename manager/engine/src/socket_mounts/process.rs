@@ -1,4 +1,5 @@
-//! A process of a container, through its open folder in `/proc`. The folder stays bound to the process if its ID is reused.
+//! A process of a container, through its open folder in `/proc`. The folder stays bound to the
+//! process if its ID is reused.
 
 use std::{
     fs::{self, File, Metadata},
@@ -17,8 +18,8 @@ pub struct Process {
 }
 
 impl Process {
-    /// Fails unless the process belongs to the container. An engine in another PID namespace reports IDs that mean other
-    /// processes here.
+    /// Fails unless the process belongs to the container. An engine in another PID namespace
+    /// reports IDs that mean other processes here.
     pub fn of(container_id: &str, pid: u32) -> Result<Process, Obstacle> {
         let dir = File::open(format!("/proc/{pid}")).map_err(|_| Obstacle::NotVisible)?;
         let process = Process { pid, dir };

@@ -28,7 +28,8 @@ pub struct Reconciliation<'a> {
     pub pid: u32,
     pub sockets: &'a Sockets,
     pub api: SwarmApi,
-    /// Whether its task has the label `skep.api-role`. A stock or older leader gives it the wrong socket.
+    /// Whether its task has the label `skep.api-role`. A stock or older leader gives it the wrong
+    /// socket.
     pub is_limited: bool,
     /// Also look for obstacles at mounts that are current. That starts a process for each.
     pub probe: bool,

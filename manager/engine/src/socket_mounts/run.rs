@@ -1,4 +1,5 @@
-//! The loop: a pass over the containers when one starts, the daemon changes or a report is requested, and periodically.
+//! The loop: a pass over the containers when one starts, the daemon changes or a report is
+//! requested, and periodically.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -33,8 +34,8 @@ use super::{
 use crate::local_engine::unit;
 use skep_node::daemon::{Daemon, State};
 
-/// The interval between passes doubles from the first value to the second. It starts again when the daemon or the engine
-/// changes, because the other one follows within seconds and without an event.
+/// The interval between passes doubles from the first value to the second. It starts again when the
+/// daemon or the engine changes, because the other one follows within seconds and without an event.
 const INTERVAL_MIN: Duration = Duration::from_millis(250);
 const INTERVAL_MAX: Duration = Duration::from_secs(30);
 /// Limits the passes while many containers start.

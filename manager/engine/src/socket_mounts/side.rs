@@ -17,12 +17,14 @@ pub enum SwarmApi {
     /// The engine is a manager, and the daemon is not.
     Engine,
     Neither,
-    /// One of them is starting, locked or has failed, or the daemon does not know the engine's node.
+    /// One of them is starting, locked or has failed, or the daemon does not know the engine's
+    /// node.
     Unknown,
 }
 
 impl SwarmApi {
-    /// The socket for a mount that was created from `source`, and has `present` now; `None` is a deleted socket.
+    /// The socket for a mount that was created from `source`, and has `present` now; `None` is a
+    /// deleted socket.
     pub fn side(self, source: Side, present: Option<Side>) -> Side {
         match self {
             // It never gets more rights while it runs.
@@ -30,7 +32,8 @@ impl SwarmApi {
             SwarmApi::Skep => Side::Skep,
             SwarmApi::Engine => Side::Engine,
             SwarmApi::Neither => source,
-            // A deleted socket was Skep's: in a swarm, containers do not survive a restart of their engine.
+            // A deleted socket was Skep's: in a swarm, containers do not survive a restart of their
+            // engine.
             SwarmApi::Unknown => present.unwrap_or(Side::Skep),
         }
     }

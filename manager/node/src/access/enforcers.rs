@@ -1,4 +1,5 @@
-//! Whether every manager enforces the rights of users. A stock or older one that leads would store whatever it is sent.
+//! Whether every manager enforces the rights of users. A stock or older one that leads would store
+//! whatever it is sent.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -22,8 +23,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) struct Enforcers(Mutex<HashMap<u64, (Option<bool>, Instant)>>);
 
 impl Access {
-    /// Fails if a member does not enforce the rights of users. One that is down counts with its last answer, and without one is
-    /// no obstacle, unless it leads.
+    /// Fails if a member does not enforce the rights of users. One that is down counts with its
+    /// last answer, and without one is no obstacle, unless it leads.
     pub async fn check_enforcers(&self) -> Result<(), Status> {
         let own = self.group.own_raft_id();
         let mut others = self.group.members();

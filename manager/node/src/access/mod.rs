@@ -1,7 +1,8 @@
 //! Connects the rules of `skep-access` to a running manager.
 //!
-//! `enforcers` knows whether all managers enforce them. `port` accepts users on the manager's port, and `engine_guard` admits the
-//! requests of the Engine API. Their calls are checked in the request path.
+//! `enforcers` knows whether all managers enforce them. `port` accepts users on the manager's port,
+//! and `engine_guard` admits the requests of the Engine API. Their calls are checked in the request
+//! path.
 
 mod enforcers;
 pub mod engine_guard;
@@ -107,8 +108,8 @@ impl Access {
         read(&Scope { tables: &self.store.view(), principal })
     }
 
-    /// Authenticates a caller, and checks what the method needs. A valid credential is never throttled: it cannot be guessed, and
-    /// many clients may share an address.
+    /// Authenticates a caller, and checks what the method needs. A valid credential is never
+    /// throttled: it cannot be guessed, and many clients may share an address.
     pub async fn admit(
         &self,
         identity: &Identity,
@@ -132,7 +133,8 @@ impl Access {
             .inspect_err(|status| self.count_failure(source, status.code()))
     }
 
-    /// Decides again when this manager has every acknowledged write: a token or a service may be only a moment old.
+    /// Decides again when this manager has every acknowledged write: a token or a service may be
+    /// only a moment old.
     pub async fn decide_again<R>(
         &self,
         decide: impl FnOnce(&Tables) -> Result<R, Refusal>,

@@ -44,7 +44,8 @@ pub struct Servers {
     pub engine_api: Server,
 }
 
-/// The part of a manager's listener that is for users. It accepts them once the manager and the daemon's servers run.
+/// The part of a manager's listener that is for users. It accepts them once the manager and the
+/// daemon's servers run.
 #[derive(Default)]
 pub struct UserPort {
     access: OnceLock<Arc<Access>>,

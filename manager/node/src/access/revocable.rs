@@ -1,4 +1,5 @@
-//! A connection that can be cut from outside, wherever it is by then: a hijacked one leaves its server.
+//! A connection that can be cut from outside, wherever it is by then: a hijacked one leaves its
+//! server.
 
 use std::{
     io,

@@ -67,7 +67,8 @@ impl Series {
         })
     }
 
-    /// Passes the records to `take`, the newest first, until it returns false. Damaged lines are skipped.
+    /// Passes the records to `take`, the newest first, until it returns false. Damaged lines are
+    /// skipped.
     pub fn read(&self, mut take: impl FnMut(Record) -> bool) -> io::Result<()> {
         // All are opened first, so that a rotation repeats none.
         let opened = (0..FILES_MAX).map(|age| File::open(self.file(age)));

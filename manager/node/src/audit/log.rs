@@ -1,5 +1,5 @@
-//! Writes the audit log on a thread of its own. Calls never wait for it: records that cannot be written are counted, and their
-//! number is recorded when writing works again.
+//! Writes the audit log on a thread of its own. Calls never wait for it: records that cannot be
+//! written are counted, and their number is recorded when writing works again.
 
 use std::{
     path::{Path, PathBuf},

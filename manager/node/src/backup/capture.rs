@@ -50,8 +50,8 @@ impl BackupSource {
 }
 
 impl Capture {
-    /// Describes the backup, and measures its content. Takes time proportional to the number of objects: do not call it on an
-    /// async thread.
+    /// Describes the backup, and measures its content. Takes time proportional to the number of
+    /// objects: do not call it on an async thread.
     pub fn measure(self) -> (BackupFacts, MeasuredSnapshot) {
         let Capture { objects, raft, created_at } = self;
         let content = objects.measure(&membership_to_wire(&raft.members));

@@ -1,6 +1,6 @@
-//! Managers from before a restore. If some still run, there are two swarms with one ID, and only the operator knows which
-//! one counts. So the leader of the restored swarm keeps looking for them, both sides report each other, and neither
-//! changes the other.
+//! Managers from before a restore. If some still run, there are two swarms with one ID, and only
+//! the operator knows which one counts. So the leader of the restored swarm keeps looking for them,
+//! both sides report each other, and neither changes the other.
 //!
 //! Their list is a label of the cluster object, so that it survives a change of the leader.
 
@@ -74,7 +74,8 @@ pub async fn run(store: Store, group: Arc<dyn RaftGroup>) {
     watch(store, group, |_| {}).await;
 }
 
-/// Looks for former members, and reports after each round whether they have a leader. Runs on the leader; never returns.
+/// Looks for former members, and reports after each round whether they have a leader. Runs on the
+/// leader; never returns.
 pub async fn watch(store: Store, group: Arc<dyn RaftGroup>, report: impl Fn(bool)) {
     loop {
         let members =

@@ -1,7 +1,8 @@
 //! Backups at regular times, written by the leader alone.
 //!
-//! What is due follows from the names of the files, so that a restart or another leader changes nothing. Managers can share a
-//! folder, also with other swarms. Files with a date in the future are ignored and kept: their clock or this one is wrong.
+//! What is due follows from the names of the files, so that a restart or another leader changes
+//! nothing. Managers can share a folder, also with other swarms. Files with a date in the future
+//! are ignored and kept: their clock or this one is wrong.
 
 use std::{
     convert::Infallible,
@@ -74,7 +75,8 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// `None` if the options name no folder. Creates the folder, and reads the passphrase, so that a mistake shows at the start.
+    /// `None` if the options name no folder. Creates the folder, and reads the passphrase, so that
+    /// a mistake shows at the start.
     pub fn new(options: &BackupOptions) -> anyhow::Result<Option<Schedule>> {
         let Some(folder) = &options.backup_dir else { return Ok(None) };
         let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
@@ -125,7 +127,8 @@ impl Schedule {
         }
     }
 
-    /// `written` is when this process last wrote one, so that a clock that jumps cannot make it write more often.
+    /// `written` is when this process last wrote one, so that a clock that jumps cannot make it
+    /// write more often.
     async fn write_if_due(
         &self,
         daemon: &Daemon,
@@ -216,7 +219,8 @@ impl Schedule {
         Ok(())
     }
 
-    /// The backups of this swarm that a schedule wrote until `now`, the oldest first. All others are left alone.
+    /// The backups of this swarm that a schedule wrote until `now`, the oldest first. All others
+    /// are left alone.
     fn files(&self, cluster: &str, now: SystemTime) -> anyhow::Result<Vec<BackupFile>> {
         let listed = || format!("cannot list {}", self.folder.display());
         let mut files = Vec::new();

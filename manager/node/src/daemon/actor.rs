@@ -66,7 +66,8 @@ impl Actor {
                 () = shutdown.cancelled() => break,
                 exit = ended => self.node_ended(exit),
                 request = inbox.recv() => match request {
-                    // A request that hangs (a join of an address that does not answer) must not keep the daemon up.
+                    // A request that hangs (a join of an address that does not answer) must not
+                    // keep the daemon up.
                     Some(request) => tokio::select! {
                         () = self.handle(request) => {}
                         () = shutdown.cancelled() => break,

@@ -34,8 +34,9 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    /// Locks the state folder and starts the actor, which first resumes the node in that folder. The returned future
-    /// must be polled. It ends when `shutdown` is triggered and the node has stopped.
+    /// Locks the state folder and starts the actor, which first resumes the node in that folder.
+    /// The returned future must be polled. It ends when `shutdown` is triggered and the node has
+    /// stopped.
     pub fn start(
         config: Config,
         clock: Clock,

@@ -1,8 +1,8 @@
 //! The daemon: an actor that makes a machine join a cluster, keeps it there, and makes it leave.
 //!
-//! It owns the control socket and the state that an operator sees. Requests are processed one at a time, so that an
-//! init and a join cannot overlap; the status can be read at any time. [`crate::node`] has what a node does in a
-//! cluster.
+//! It owns the control socket and the state that an operator sees. Requests are processed one at a
+//! time, so that an init and a join cannot overlap; the status can be read at any time.
+//! [`crate::node`] has what a node does in a cluster.
 
 mod actor;
 mod error;

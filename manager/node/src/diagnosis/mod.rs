@@ -5,7 +5,8 @@
 //!                          report: machine, connections, raft, certificate
 //! ```
 //!
-//! `findings` decides, as pure functions of the reports and the stored objects. Nothing here needs a quorum.
+//! `findings` decides, as pure functions of the reports and the stored objects. Nothing here needs
+//! a quorum.
 
 mod collect;
 mod connections;

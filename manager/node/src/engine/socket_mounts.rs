@@ -24,7 +24,8 @@ struct Shared {
 }
 
 impl SocketMounts {
-    /// The result of a new pass; empty without an engine. After a timeout, the known containers count as not current.
+    /// The result of a new pass; empty without an engine. After a timeout, the known containers
+    /// count as not current.
     pub async fn report(&self) -> Vec<SocketMount> {
         let Shared { requested, answered, mounts } = &*self.0;
         if requested.is_closed() {

@@ -1,4 +1,5 @@
-//! The first write of a leadership: it creates the objects that every cluster needs, and repairs what a recovery left.
+//! The first write of a leadership: it creates the objects that every cluster needs, and repairs
+//! what a recovery left.
 
 use std::{sync::Arc, time::Duration};
 
@@ -71,7 +72,8 @@ fn write_missing(
     Ok(wrote)
 }
 
-/// Gives an expiry to blacklist entries that stock managers or version 0.1 wrote without one: see [`cluster::NEVER`].
+/// Gives an expiry to blacklist entries that stock managers or version 0.1 wrote without one: see
+/// [`cluster::NEVER`].
 fn add_blacklist_expiry(tx: &mut Tx) -> Result<bool, StoreError> {
     let is_undated = |cluster: &&Arc<Cluster>| {
         cluster.blacklisted_certificates.values().any(|entry| entry.expiry.is_none())
@@ -87,7 +89,8 @@ fn add_blacklist_expiry(tx: &mut Tx) -> Result<bool, StoreError> {
     Ok(true)
 }
 
-/// The only member of the raft group must be a manager, even if it was being demoted before the others were lost.
+/// The only member of the raft group must be a manager, even if it was being demoted before the
+/// others were lost.
 fn keep_last_manager(tx: &mut Tx, context: &LeaderContext) -> Result<bool, StoreError> {
     if context.manager.group.members().len() != 1 {
         return Ok(false);
@@ -103,8 +106,8 @@ fn keep_last_manager(tx: &mut Tx, context: &LeaderContext) -> Result<bool, Store
     Ok(true)
 }
 
-/// If this manager is the only member of the raft group, other managers were lost and their members dropped. Marks
-/// their nodes as not ready, so that an operator can remove them at once.
+/// If this manager is the only member of the raft group, other managers were lost and their members
+/// dropped. Marks their nodes as not ready, so that an operator can remove them at once.
 fn mark_lost_managers(tx: &mut Tx, context: &LeaderContext) -> Result<bool, StoreError> {
     if context.manager.group.members().len() != 1 {
         return Ok(false);

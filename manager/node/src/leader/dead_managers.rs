@@ -1,7 +1,8 @@
-//! Demotes managers that have been unreachable for long, if the raft group then tolerates more failures than now. Off unless
-//! the cluster has the label for it.
+//! Demotes managers that have been unreachable for long, if the raft group then tolerates more
+//! failures than now. Off unless the cluster has the label for it.
 //!
-//! A demoted manager that comes back keeps its log aside and is a worker, as after `skep node demote`.
+//! A demoted manager that comes back keeps its log aside and is a worker, as after
+//! `skep node demote`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -71,8 +72,8 @@ fn is_changing(tables: &Tables, voters: &[Voter]) -> bool {
     voters.iter().any(is_demoted)
 }
 
-/// The manager to demote next: of those that were silent for longer than `after`, the one that was for longest. `None` if the
-/// group would not tolerate more failures without them.
+/// The manager to demote next: of those that were silent for longer than `after`, the one that was
+/// for longest. `None` if the group would not tolerate more failures without them.
 fn next_dead(voters: &[Voter], after: Duration) -> Option<&Voter> {
     let reachable = voters.iter().filter(|voter| voter.reachable).count();
     let is_dead = |voter: &&Voter| !voter.reachable && voter.silent_for >= after;

@@ -36,7 +36,8 @@ pub struct ClusterSeed {
     pub unlock_key: Option<bytes::Bytes>,
     /// Pools that networks without a subnet are cut from; empty: SwarmKit's default.
     pub default_address_pool: Vec<String>,
-    /// Prefix length of a network cut from the pools; 0: SwarmKit's default, and a larger one for the ingress network.
+    /// Prefix length of a network cut from the pools; 0: SwarmKit's default, and a larger one for
+    /// the ingress network.
     pub subnet_size: u32,
     /// UDP port of the traffic between nodes in networks that span them.
     pub data_path_port: u32,
@@ -104,7 +105,8 @@ pub fn cluster(seed: &ClusterSeed) -> Cluster {
     }
 }
 
-/// The founder's own node object. Its role stays worker until the role manager has seen it, as in SwarmKit.
+/// The founder's own node object. Its role stays worker until the role manager has seen it, as in
+/// SwarmKit.
 pub fn founder(
     node_id: NodeId,
     availability: node_spec::Availability,
@@ -132,8 +134,8 @@ pub fn founder(
     }
 }
 
-/// The network that published ports come in by. Every node needs an address in it, so it is larger than others, unless
-/// the operator chose a size for all networks.
+/// The network that published ports come in by. Every node needs an address in it, so it is larger
+/// than others, unless the operator chose a size for all networks.
 pub fn ingress(seed: &ClusterSeed, rng: &mut impl RngCore) -> Network {
     let pools = DefaultPools::parse(&seed.default_address_pool, seed.subnet_size).ok();
     let pools = pools.filter(|_| seed.subnet_size == 0);

@@ -19,7 +19,8 @@ impl Loop {
         Loop { name, future: future.boxed() }
     }
 
-    /// A loop with its own task, for work that must not wait while the other loops go through all objects.
+    /// A loop with its own task, for work that must not wait while the other loops go through all
+    /// objects.
     pub fn spawned(name: &'static str, future: impl Future<Output = ()> + Send + 'static) -> Loop {
         Loop::new(name, async {
             let ended = AbortOnDropHandle::new(tokio::spawn(future)).await;
@@ -39,8 +40,8 @@ impl Loop {
     }
 }
 
-/// Runs the loops until one returns, then stops the others and returns its name. The panic of a loop is passed on to the
-/// caller. Dropping the future stops all loops.
+/// Runs the loops until one returns, then stops the others and returns its name. The panic of a
+/// loop is passed on to the caller. Dropping the future stops all loops.
 pub(super) async fn run(loops: Vec<Loop>) -> &'static str {
     let mut running: FuturesUnordered<_> = loops.into_iter().map(Loop::run).collect();
     match running.next().await {

@@ -6,7 +6,8 @@ use skep_control::prometheus;
 use skep_control::raft_timing;
 use skep_services::{keys, logs, roles};
 
-/// The loops of one leadership, one per line. A loop gets the time and random numbers only from its arguments.
+/// The loops of one leadership, one per line. A loop gets the time and random numbers only from its
+/// arguments.
 #[rustfmt::skip]
 pub(super) fn all(context: &ManagerContext) -> Vec<Loop> {
     let LeaderServices { dispatcher, logs: broker, authority, allocator, deployer, reports, .. } = &context.services;

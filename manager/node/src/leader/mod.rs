@@ -1,7 +1,9 @@
-//! What only the leader does: it writes the first objects of a new cluster, and runs the control loops.
+//! What only the leader does: it writes the first objects of a new cluster, and runs the control
+//! loops.
 //!
-//! [`lead`] starts when this manager leads and has applied everything up to its election, and is dropped when the
-//! leadership ends. The control loops are listed in `loops`, and communicate only through the store.
+//! [`lead`] starts when this manager leads and has applied everything up to its election, and is
+//! dropped when the leadership ends. The control loops are listed in `loops`, and communicate only
+//! through the store.
 
 mod bootstrap;
 mod dead_managers;
@@ -52,7 +54,8 @@ pub struct LeaderContext {
     pub cluster_id: ClusterId,
     /// This node.
     pub node_id: NodeId,
-    /// The first objects of a new cluster. Set on the manager that created it, until the process ends.
+    /// The first objects of a new cluster. Set on the manager that created it, until the process
+    /// ends.
     pub seed: Option<Arc<ClusterSeed>>,
     /// The availability of the node that creates the cluster.
     pub availability: node_spec::Availability,

@@ -1,8 +1,9 @@
 //! Background activities that keep failing, as findings and metrics show them.
 //!
-//! A loop that retries logs each failure as a warning or an error with the field `failing = "ACTIVITY"`, and with `subject`
-//! if it concerns one of many peers. It needs no other connection to this module. An activity counts as failing from its
-//! third failure until the next one is overdue.
+//! A loop that retries logs each failure as a warning or an error with the field
+//! `failing = "ACTIVITY"`, and with `subject` if it concerns one of many peers. It needs no other
+//! connection to this module. An activity counts as failing from its third failure until the next
+//! one is overdue.
 
 use std::{
     collections::BTreeMap,
@@ -23,7 +24,8 @@ const FAILURES_MIN: u64 = 3;
 const DURATION_MIN: Duration = Duration::from_secs(4);
 /// No loop waits longer before its first retry.
 const FIRST_RETRY_MAX: Duration = Duration::from_secs(150);
-/// A retry is overdue after twice the last delay and this much: nodes retry after a random time of up to 8 s.
+/// A retry is overdue after twice the last delay and this much: nodes retry after a random time of
+/// up to 8 s.
 const RETRY_MARGIN: Duration = Duration::from_secs(10);
 /// Subjects that are remembered for each activity.
 const SUBJECTS_MAX: usize = 100;

@@ -1,4 +1,5 @@
-//! The newest log lines of this process, kept in memory: a support bundle has them wherever the log goes.
+//! The newest log lines of this process, kept in memory: a support bundle has them wherever the log
+//! goes.
 
 use std::{collections::VecDeque, io};
 

@@ -1,4 +1,5 @@
-//! The two formats in which metrics are served: OpenMetrics, and the text format that was there before it.
+//! The two formats in which metrics are served: OpenMetrics, and the text format that was there
+//! before it.
 
 use std::fmt::Write as _;
 
@@ -14,7 +15,8 @@ pub enum Format {
 }
 
 impl Format {
-    /// The format for an `Accept` header. Text only for clients that prefer it explicitly; others get OpenMetrics.
+    /// The format for an `Accept` header. Text only for clients that prefer it explicitly; others
+    /// get OpenMetrics.
     pub fn wanted(accept: Option<&str>) -> Format {
         let accept = accept.unwrap_or_default();
         let text = quality(accept, &["text/plain", "text/*"]);
@@ -51,7 +53,8 @@ fn quality(accept: &str, kinds: &[&str]) -> u32 {
     named.map_or(0, |(_, quality)| quality)
 }
 
-/// In the text format a family has the name of its samples, which OpenMetrics shortens, and there are fewer types.
+/// In the text format a family has the name of its samples, which OpenMetrics shortens, and there
+/// are fewer types.
 fn to_text(encoded: &str) -> String {
     let mut text = String::with_capacity(encoded.len());
     let mut help = None;

@@ -1,5 +1,5 @@
-//! Announces a changed address of this manager. It joins the group again, which keeps its raft id and updates the
-//! address.
+//! Announces a changed address of this manager. It joins the group again, which keeps its raft id
+//! and updates the address.
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -13,7 +13,8 @@ use super::{identity::NodeIdentity, join_group};
 /// Pause before a change of address that did not succeed is tried again.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// Whether the host of an address is a specific one. If not, the leader uses the address of the request.
+/// Whether the host of an address is a specific one. If not, the leader uses the address of the
+/// request.
 pub fn is_specific(addr: &str) -> bool {
     let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -72,7 +73,8 @@ async fn announce(
         raft.join(own.node_id.clone(), advertise.to_owned()).await?;
         return Ok(());
     }
-    // Any of them passes it on. The leader may be unknown here just because it dials the old address.
+    // Any of them passes it on. The leader may be unknown here just because it dials the old
+    // address.
     let others = status.members.members().filter(|member| member.raft_id != status.own);
     let others: Vec<_> = others.map(|member| member.addr.clone()).collect();
     ensure!(!others.is_empty(), "this manager does not lead yet");

@@ -1,11 +1,13 @@
 //! Preparation before the raft group admits a manager.
 //!
-//! Groups without stock managers use fast timing and compressed log entries, which stock managers do not support.
-//! Before one is admitted, the leader removes the cluster's label for them. So a stock manager can always join. When
-//! the last one has left, an operator can enable fast timing again.
+//! Groups without stock managers use fast timing and compressed log entries, which stock managers
+//! do not support. Before one is admitted, the leader removes the cluster's label for them. So a
+//! stock manager can always join. When the last one has left, an operator can enable fast timing
+//! again.
 //!
-//! A new manager is a learner first, so that it cannot cost the group its quorum, if it and all others know learners. Before
-//! one is admitted that does not, the learners get their votes or are removed.
+//! A new manager is a learner first, so that it cannot cost the group its quorum, if it and all
+//! others know learners. Before one is admitted that does not, the learners get their votes or are
+//! removed.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,8 +24,8 @@ use tracing::info;
 
 use skep_control::raft_timing::{is_fast, slow_down};
 
-/// How long a manager that does not know learners waits for them to get their votes. Short enough for a stock manager, which
-/// gives up after 25 s.
+/// How long a manager that does not know learners waits for them to get their votes. Short enough
+/// for a stock manager, which gives up after 25 s.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(10);
 
 const COMPACTION_CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -71,8 +73,8 @@ impl Admission {
         })
     }
 
-    /// Drops the log, so that a joiner gets a snapshot. Old entries may have a blacklist that a stock manager cannot read: see
-    /// [`cluster::NEVER`].
+    /// Drops the log, so that a joiner gets a snapshot. Old entries may have a blacklist that a
+    /// stock manager cannot read: see [`cluster::NEVER`].
     async fn compact_log(&self) -> Result<(), MembershipError> {
         let applied = self.raft.status().applied_index;
         self.raft.take_snapshot().await;
@@ -87,8 +89,9 @@ impl Admission {
             .map_err(|_| MembershipError::TimedOut)
     }
 
-    /// Whether the manager at `addr` can be a learner. A member that does not answer is no obstacle in a group that ticks fast:
-    /// it is no stock manager then, and one of an earlier version ignores learners when it is back.
+    /// Whether the manager at `addr` can be a learner. A member that does not answer is no obstacle
+    /// in a group that ticks fast: it is no stock manager then, and one of an earlier version
+    /// ignores learners when it is back.
     async fn can_learn(&self, addr: &str) -> bool {
         let status = self.raft.status();
         let is_peer = |member: &&Member| member.raft_id != status.own;

@@ -1,5 +1,5 @@
-//! Connects a node's agent with its certificate renewal: instructions from the managers become a new root CA, a
-//! renewal or another role. Both use the same list of managers.
+//! Connects a node's agent with its certificate renewal: instructions from the managers become a
+//! new root CA, a renewal or another role. Both use the same list of managers.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -106,8 +106,8 @@ impl Dial for AgentDial {
     }
 }
 
-/// Managers for certificate requests: this node's own while it runs one, else the known ones, else its own again by
-/// its address, which is how a lone manager asks for the unlock key.
+/// Managers for certificate requests: this node's own while it runs one, else the known ones, else
+/// its own again by its address, which is how a lone manager asks for the unlock key.
 pub struct RenewalManagers {
     /// The known managers.
     pub remotes: Arc<Remotes>,

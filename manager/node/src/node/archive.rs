@@ -1,8 +1,8 @@
 //! Archives the log of a manager that was removed from its raft group.
 //!
-//! The removal was decided by other managers, and they may have lost data that this one still has. So the log is not
-//! deleted but moved into a state folder of its own, with the certificate that the node had as a manager. A daemon
-//! can be started from there:
+//! The removal was decided by other managers, and they may have lost data that this one still has.
+//! So the log is not deleted but moved into a state folder of its own, with the certificate that
+//! the node had as a manager. A daemon can be started from there:
 //!
 //! ```text
 //! <state>/removed-manager/certificates/
@@ -11,8 +11,8 @@
 //!
 //! The folder stays until an operator has this node join a raft group again.
 //!
-//! The log of a manager that was restored from an old copy goes to `<state>/old-copy-N` in the same way, each to a
-//! folder of its own. Only an operator deletes it.
+//! The log of a manager that was restored from an old copy goes to `<state>/old-copy-N` in the same
+//! way, each to a folder of its own. Only an operator deletes it.
 
 use std::{
     fs::{self, File},
@@ -25,11 +25,11 @@ use tracing::{info, warn};
 
 use super::{NodeError, NodeFiles, chain};
 
-/// Archives the log with its keys, and prepares the node for a new one. Returns the folder; `None` without a log.
-/// Blocks on the disk.
+/// Archives the log with its keys, and prepares the node for a new one. Returns the folder; `None`
+/// without a log. Blocks on the disk.
 ///
-/// If there is an archived log already, it stays and this one is deleted: no operator had the node join since, so the
-/// new log has only what the others have.
+/// If there is an archived log already, it stays and this one is deleted: no operator had the node
+/// join since, so the new log has only what the others have.
 pub fn archive(
     files: &NodeFiles,
     root: &RootCa,
@@ -56,7 +56,8 @@ pub fn archive(
     Ok(Some(archive))
 }
 
-/// Like [`archive`], for a log that lacks acknowledged entries. Returns the folder. Blocks on the disk.
+/// Like [`archive`], for a log that lacks acknowledged entries. Returns the folder. Blocks on the
+/// disk.
 pub fn archive_old_copy(
     files: &NodeFiles,
     root: &RootCa,

@@ -32,7 +32,8 @@ pub const FORMAT_VERSION: u32 = 1;
 
 /// Longest format or unlock key file that is read.
 const SMALL_FILE_LEN_MAX: u64 = 4096;
-/// What only SwarmKit's nodes have in their state folders; a Docker Engine keeps them in `/var/lib/docker/swarm`.
+/// What only SwarmKit's nodes have in their state folders; a Docker Engine keeps them in
+/// `/var/lib/docker/swarm`.
 const SWARMKIT_FILES: &[&str] =
     &["docker-state.json", "worker/tasks.db", "raft/wal-v3-encrypted", "raft/snap-v3-encrypted"];
 /// How the folders begin that hold a log which was put back from an older copy.
@@ -129,8 +130,8 @@ impl NodeFiles {
         self.state.join("port")
     }
 
-    /// Records that the node was created by a version that has `--engine auto`. The record outlives the node, because
-    /// the engine leaves the swarm after it.
+    /// Records that the node was created by a version that has `--engine auto`. The record outlives
+    /// the node, because the engine leaves the swarm after it.
     pub fn allow_auto_engine(&self) -> Result<(), NodeError> {
         self.create_marker(&self.state.join(AUTO_ENGINE))
     }
@@ -226,7 +227,8 @@ impl NodeFiles {
         path.try_exists().map_err(|error| failed(&path, format!("cannot be looked for: {error}")))
     }
 
-    /// Deletes the node's state. The folder with its format and lock stays, and so do archived logs.
+    /// Deletes the node's state. The folder with its format and lock stays, and so do archived
+    /// logs.
     pub fn delete_all(&self) -> Result<(), NodeError> {
         self.discard_unfinished_restore()?;
         self.delete_raft()?;
@@ -238,8 +240,8 @@ impl NodeFiles {
         remove(&certificates, fs::remove_dir_all(&certificates))
     }
 
-    /// Whether there is a raft log. The lock and incomplete files do not count, nor does the witness, which is created before
-    /// the log.
+    /// Whether there is a raft log. The lock and incomplete files do not count, nor does the
+    /// witness, which is created before the log.
     pub fn has_raft_log(&self) -> Result<bool, NodeError> {
         let path = self.raft();
         let listed = |error| failed(&path, format!("cannot be listed: {error}"));
@@ -258,9 +260,9 @@ impl NodeFiles {
         Ok(false)
     }
 
-    /// Marks the start of a join. After a crash before the log exists, the node would otherwise look like one that
-    /// has lost its log. Such a node must give up its raft id, and the group may need this very member to agree to
-    /// that.
+    /// Marks the start of a join. After a crash before the log exists, the node would otherwise
+    /// look like one that has lost its log. Such a node must give up its raft id, and the group may
+    /// need this very member to agree to that.
     pub fn begin_join(&self) -> Result<(), NodeError> {
         self.create_marker(&self.joining())
     }

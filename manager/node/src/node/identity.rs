@@ -73,8 +73,8 @@ impl Blacklist for StoreBlacklist {
             .is_some_and(|cluster| cluster.blacklisted_certificates.contains_key(node_id))
     }
 
-    /// Both the current and the desired role must be worker. During a promotion or demotion the node counts as a
-    /// manager: the first manager's role is set a moment after it leads.
+    /// Both the current and the desired role must be worker. During a promotion or demotion the
+    /// node counts as a manager: the first manager's role is set a moment after it leads.
     fn is_demoted(&self, node_id: &str) -> bool {
         self.store.view().get_text::<Node>(node_id).is_some_and(|node| {
             node.role() == NodeRole::Worker

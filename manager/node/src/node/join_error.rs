@@ -1,7 +1,7 @@
 //! Errors of a join: which of them are retried, and what the operator is told.
 //!
-//! The leader answers with a gRPC status. Several errors share a code, and a stock leader uses codes of its own, so the text
-//! decides where the code does not.
+//! The leader answers with a gRPC status. Several errors share a code, and a stock leader uses
+//! codes of its own, so the text decides where the code does not.
 
 use skep_api::raft_service::LOST_LEADERSHIP;
 use tonic::{Code, Status};
@@ -16,7 +16,8 @@ const NO_LEADER: &str = "does not have a leader";
 /// Whether to retry a join that was answered with this status. All other errors are final.
 pub fn is_transient(status: &Status) -> bool {
     match status.code() {
-        // The leader could not dial back. That is a matter of this manager's address, and a retry does not change it.
+        // The leader could not dial back. That is a matter of this manager's address, and a retry
+        // does not change it.
         Code::Unavailable => !status.message().contains(UNREACHABLE_JOINER),
         Code::Unknown => status.message().contains(NO_LEADER),
         Code::FailedPrecondition => status.message() == LOST_LEADERSHIP,

@@ -1,7 +1,9 @@
-//! Joining the raft group: a new manager asks any manager, which forwards the request to the leader.
+//! Joining the raft group: a new manager asks any manager, which forwards the request to the
+//! leader.
 //!
-//! A stock leader admits every manager that answers it, even if the group then has no quorum. A member that it cannot
-//! reach afterwards stays, and may cost the swarm its quorum. So a joining manager checks the group first.
+//! A stock leader admits every manager that answers it, even if the group then has no quorum. A
+//! member that it cannot reach afterwards stays, and may cost the swarm its quorum. So a joining
+//! manager checks the group first.
 
 use std::time::Duration;
 
@@ -48,8 +50,8 @@ impl JoinedGroup {
     }
 }
 
-/// Checks that this manager can reach the leader, which needs its answers, and that the group keeps its quorum with
-/// another voter. Retries for a while. `own` may be a member already.
+/// Checks that this manager can reach the leader, which needs its answers, and that the group keeps
+/// its quorum with another voter. Retries for a while. `own` may be a member already.
 pub async fn check(pool: &ChannelPool, remotes: &[String], own: NodeId) -> Result<(), NodeError> {
     let deadline = tokio::time::Instant::now() + JOIN_TIME_MAX;
     while let Err(error) = check_now(pool, remotes, own.as_str()).await {
@@ -88,8 +90,8 @@ async fn check_now(pool: &ChannelPool, remotes: &[String], own: &str) -> Result<
     Err(refused(remote, &status))
 }
 
-/// Asks these managers in turn to admit this one at `advertise`. Transient errors are retried for a while; others are
-/// final. When the future is dropped the leader may still admit it.
+/// Asks these managers in turn to admit this one at `advertise`. Transient errors are retried for a
+/// while; others are final. When the future is dropped the leader may still admit it.
 pub async fn join(
     pool: &ChannelPool,
     remotes: &[String],
@@ -118,8 +120,8 @@ pub async fn join(
     }
 }
 
-/// Like [`join`], for a member that has lost its log. A member that forgot its votes and entries must not continue
-/// with the same raft id (Raft paper, figure 2: both must survive a restart).
+/// Like [`join`], for a member that has lost its log. A member that forgot its votes and entries
+/// must not continue with the same raft id (Raft paper, figure 2: both must survive a restart).
 pub async fn join_as_another(
     pool: &ChannelPool,
     remotes: &[String],

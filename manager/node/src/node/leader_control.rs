@@ -4,8 +4,8 @@ use skep_api::ChannelPool;
 use skep_proto::swarmkit::{ListNodesRequest, Node, control_client::ControlClient};
 use tonic::{Status, transport::Channel};
 
-/// Connects to the leader, which the manager at `addr` names, and lists the nodes. Only the leader knows which
-/// managers are reachable.
+/// Connects to the leader, which the manager at `addr` names, and lists the nodes. Only the leader
+/// knows which managers are reachable.
 pub async fn leader_control(
     pool: &ChannelPool,
     addr: &str,

@@ -16,7 +16,8 @@ use tonic::Status;
 
 use super::{NodeError, leader_control::leader_control};
 
-/// How long a manager may take to answer. Those that are gone often do not even refuse a connection.
+/// How long a manager may take to answer. Those that are gone often do not even refuse a
+/// connection.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Refuses if one of the backup's managers answers, and says what the swarm has that is newer.
@@ -57,7 +58,8 @@ pub async fn refuse_if_alive(
     Ok(())
 }
 
-/// The version and the time of the newest of some objects. Tasks are not asked for: there may be many.
+/// The version and the time of the newest of some objects. Tasks are not asked for: there may be
+/// many.
 async fn newest_change(pool: &ChannelPool, addr: &str) -> Result<(u64, i64), Status> {
     let (mut control, nodes) = leader_control(pool, addr).await?;
     let clusters = control.list_clusters(ListClustersRequest::default()).await?.into_inner();

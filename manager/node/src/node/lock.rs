@@ -1,5 +1,5 @@
-//! Autolock on one manager: its key file follows the cluster's unlock key, and the raft log's key is changed when it
-//! has lain on the disk in clear.
+//! Autolock on one manager: its key file follows the cluster's unlock key, and the raft log's key
+//! is changed when it has lain on the disk in clear.
 
 use std::sync::Arc;
 

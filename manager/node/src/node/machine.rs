@@ -1,5 +1,5 @@
-//! Connects raft and the store: committed entries are applied to the store, and its transactions are proposed to the
-//! log.
+//! Connects raft and the store: committed entries are applied to the store, and its transactions
+//! are proposed to the log.
 //!
 //! It only translates calls. Changes of leadership are published for the control loops.
 
@@ -16,7 +16,8 @@ use tokio::sync::watch;
 
 use skep_control::raft_timing::is_fast;
 
-/// The number of this manager's leadership, new each time it starts to lead; `None` while it does not lead.
+/// The number of this manager's leadership, new each time it starts to lead; `None` while it does
+/// not lead.
 pub type Leadership = Option<u64>;
 
 /// The store as raft's state machine.
@@ -27,7 +28,8 @@ pub struct Machine {
     leaderships: u64,
 }
 
-/// Proposes the store's transactions. The raft node is set after it has started, which is before it can lead.
+/// Proposes the store's transactions. The raft node is set after it has started, which is before it
+/// can lead.
 #[derive(Default)]
 pub struct RaftProposer {
     raft: OnceLock<NodeHandle>,
@@ -116,7 +118,8 @@ impl StateMachine for Machine {
     }
 }
 
-/// The status of a learner in snapshots. SwarmKit's message has no field for it, and nobody reads the status of a member there.
+/// The status of a learner in snapshots. SwarmKit's message has no field for it, and nobody reads
+/// the status of a member there.
 const LEARNER: &str = "learner";
 
 /// The membership as snapshots hold it.

@@ -1,4 +1,5 @@
-//! A running manager: raft node, store, both listeners' services, and the control loops while it leads.
+//! A running manager: raft node, store, both listeners' services, and the control loops while it
+//! leads.
 //!
 //! ```text
 //!   remote listener ─ relay ─ gateway ─┐                    ┌─ control loops (leader only)
@@ -65,7 +66,8 @@ pub struct ManagerConfig {
     pub engine: EngineHandle,
     /// The remote listener, bound.
     pub remote: Remote,
-    /// `host:port` for the others; a joiner may leave the host unspecified, the leader then fills it in.
+    /// `host:port` for the others; a joiner may leave the host unspecified, the leader then fills
+    /// it in.
     pub advertise: String,
     /// Whether a founder is offered tasks.
     pub availability: skep_proto::swarmkit::node_spec::Availability,
@@ -77,8 +79,8 @@ pub enum ManagerStart {
     Found(Box<ClusterSeed>),
     /// Join the raft group through one of these managers.
     Join(Vec<String>),
-    /// Like `Join`, for a member that has lost its log. Its votes and acknowledged entries are forgotten, so it gets
-    /// a new raft id.
+    /// Like `Join`, for a member that has lost its log. Its votes and acknowledged entries are
+    /// forgotten, so it gets a new raft id.
     Rejoin(Vec<String>),
     /// Continue with the raft log.
     Restart,
@@ -101,7 +103,8 @@ pub enum ManagerExit {
 
 /// How long the first leader of a new cluster may take to write the first objects.
 const FOUND_TIME_MAX: Duration = Duration::from_secs(20);
-/// Timeout for receiving the cluster object: the snapshot of a large cluster may have to arrive first.
+/// Timeout for receiving the cluster object: the snapshot of a large cluster may have to arrive
+/// first.
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(120);
 
 /// How long leaving the raft group may take.
@@ -119,7 +122,8 @@ pub struct Manager {
     local: Gateway<Routes>,
     pool: ChannelPool,
     services: LeaderServices,
-    /// The other members at the time of the join. It may have to leave before it knows them from the log.
+    /// The other members at the time of the join. It may have to leave before it knows them from
+    /// the log.
     initial_members: Vec<String>,
     /// The members that refuse this one, and why.
     refusals: watch::Receiver<BTreeMap<RaftId, Refusal>>,
@@ -136,7 +140,8 @@ pub struct ManagerTask {
 }
 
 impl ManagerTask {
-    /// Resolves when the manager has ended. May be called again only if it was dropped before it resolved.
+    /// Resolves when the manager has ended. May be called again only if it was dropped before it
+    /// resolved.
     pub async fn ended(&mut self) -> ManagerExit {
         match (&mut self.task).await {
             Ok(exit) => exit,
@@ -157,8 +162,8 @@ impl Drop for ManagerTask {
 }
 
 impl Manager {
-    /// Brings a manager up: listens, gets into the raft group, and serves. Returns when the raft node runs; see
-    /// [`ready`](Self::ready) for when the cluster's objects are here.
+    /// Brings a manager up: listens, gets into the raft group, and serves. Returns when the raft
+    /// node runs; see [`ready`](Self::ready) for when the cluster's objects are here.
     pub async fn start(
         config: ManagerConfig,
         start: ManagerStart,
@@ -213,8 +218,8 @@ impl Manager {
             )
         };
         let arrives = async {
-            // Nothing counts as applied before the snapshot that a joiner got is durable. A learner gets its vote as soon as
-            // it has caught up.
+            // Nothing counts as applied before the snapshot that a joiner got is durable. A learner
+            // gets its vote as soon as it has caught up.
             let admitted = |status: &Arc<skep_raft::Status>| {
                 status.applied_index > 0 && status.members.is_voter(status.own)
             };
@@ -229,7 +234,8 @@ impl Manager {
                     return;
                 }
                 drop(view);
-                // After an error there were too many changes at once: one looks for oneself as well.
+                // After an error there were too many changes at once: one looks for oneself as
+                // well.
                 let _ = watcher.next().await;
             }
         };
@@ -251,17 +257,20 @@ impl Manager {
         self.local.clone()
     }
 
-    /// The Control service, if this manager leads. It does not authorize callers: use it in direct calls.
+    /// The Control service, if this manager leads. It does not authorize callers: use it in direct
+    /// calls.
     pub fn leading_control(&self) -> Option<Arc<ControlService>> {
         self.leads().then(|| self.control.clone())
     }
 
-    /// Finds objects in this manager's own store, once that has every acknowledged write. It does not authorize callers either.
+    /// Finds objects in this manager's own store, once that has every acknowledged write. It does
+    /// not authorize callers either.
     pub fn objects(&self) -> Arc<ControlService> {
         self.control.clone()
     }
 
-    /// Like [`leading_control`](Self::leading_control), for reads that may be stale. They need no leader.
+    /// Like [`leading_control`](Self::leading_control), for reads that may be stale. They need no
+    /// leader.
     pub fn stale_control(&self) -> Arc<ControlService> {
         self.stale_control.clone()
     }
@@ -336,7 +345,8 @@ impl Manager {
         Some(format!("the manager at {addr} refuses this one: {reason}"))
     }
 
-    /// Resolves when other members say that this manager's node was removed from the cluster. Returns their addresses.
+    /// Resolves when other members say that this manager's node was removed from the cluster.
+    /// Returns their addresses.
     pub async fn called_removed(&self) -> Vec<String> {
         let say_so = |refusals: &BTreeMap<RaftId, Refusal>| -> Vec<String> {
             let saying = refusals.values().filter(|r| r.reason == RefusalReason::NodeRemoved);
@@ -384,8 +394,8 @@ impl Manager {
         }
     }
 
-    /// Leaves the raft group, if other members can be reached and the quorum allows it. Returns whether this manager
-    /// is no longer a member.
+    /// Leaves the raft group, if other members can be reached and the quorum allows it. Returns
+    /// whether this manager is no longer a member.
     pub async fn leave_raft_group(&self) -> bool {
         // The others have removed it already.
         if let Some(StopReason::Removed) = self.raft.stopped().now_or_never() {

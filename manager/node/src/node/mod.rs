@@ -1,7 +1,8 @@
-//! A node of a cluster. It always runs an agent, and a manager while its certificate has the manager role.
+//! A node of a cluster. It always runs an agent, and a manager while its certificate has the
+//! manager role.
 //!
-//! When a renewal changes the role, the manager is started or stopped. When the raft group removes this member, its
-//! log is archived. When the cluster no longer knows the node, the node ends.
+//! When a renewal changes the role, the manager is started or stopped. When the raft group removes
+//! this member, its log is archived. When the cluster no longer knows the node, the node ends.
 
 mod address;
 mod admission;
@@ -366,7 +367,8 @@ impl Node {
         }
     }
 
-    /// Why the certificate is invalid by this machine's clock. All connections fail then, with less helpful errors.
+    /// Why the certificate is invalid by this machine's clock. All connections fail then, with less
+    /// helpful errors.
     fn invalid_certificate(&self) -> Option<String> {
         let (not_before, not_after) = self.security.credentials().validity();
         let now = self.security.clock().now();
@@ -427,8 +429,9 @@ impl Node {
         })
     }
 
-    /// Leaves the raft group for good, if this node is a manager: transfers the leadership and removes the member, as
-    /// far as others can be reached and the quorum allows it. Bounded in time; errors are ignored.
+    /// Leaves the raft group for good, if this node is a manager: transfers the leadership and
+    /// removes the member, as far as others can be reached and the quorum allows it. Bounded in
+    /// time; errors are ignored.
     pub async fn leave_raft_group(&self) {
         if let Some(manager) = self.manager() {
             manager.leave_raft_group().await;

@@ -37,7 +37,8 @@ impl PortBinder<'_> {
         self.bind(port, may_fall_back.then_some(FALLBACK_PORT)).await
     }
 
-    /// For a member of the raft group, which the others reach at `known`. Also returns whether the port has changed.
+    /// For a member of the raft group, which the others reach at `known`. Also returns whether the
+    /// port has changed.
     pub async fn for_restart(&self, known: Option<&Address>) -> Result<(Remote, bool), NodeError> {
         let previous = match (self.files.read_port(), known) {
             (None, Some(known)) => listen_port_of(known).await,
@@ -117,8 +118,9 @@ async fn is_local(addr: &Address) -> bool {
     UdpSocket::bind((addr.host.as_str(), 0)).await.is_ok()
 }
 
-/// Infers the listen port from the advertised address, for state folders of versions that did not save it. The port of an
-/// address that is not on this machine may be translated by NAT, and then says nothing.
+/// Infers the listen port from the advertised address, for state folders of versions that did not
+/// save it. The port of an address that is not on this machine may be translated by NAT, and then
+/// says nothing.
 async fn listen_port_of(advertised: &Address) -> Option<u16> {
     let port = advertised.port?;
     let is_listen_port = matches!(port, MANAGER_PORT | FALLBACK_PORT) || is_local(advertised).await;

@@ -19,7 +19,8 @@ use tonic::{Request, Response, Status};
 use super::NodeError;
 use skep_control::raft_timing::is_fast;
 
-/// How long a follower waits for what only the leader knows. Its own view of the group must not wait for long.
+/// How long a follower waits for what only the leader knows. Its own view of the group must not
+/// wait for long.
 const LEADER_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Serves `skep.v1.RaftAdmin` on one manager.
@@ -37,8 +38,8 @@ impl RaftAdminService {
         RaftAdminService { raft, store, pool, asks_leader: false }
     }
 
-    /// The service for operators, which asks the leader for what only that knows. The one for other managers does not:
-    /// two that take each other for the leader would ask for ever.
+    /// The service for operators, which asks the leader for what only that knows. The one for other
+    /// managers does not: two that take each other for the leader would ask for ever.
     pub fn for_operators(&self) -> RaftAdminService {
         RaftAdminService { asks_leader: true, ..self.clone() }
     }
@@ -48,7 +49,8 @@ impl RaftAdminService {
         describe(&self.raft.status(), &self.store.view())
     }
 
-    /// Adds what only the leader knows: who is silent, and how many managers may fail. Without an answer it stays unknown.
+    /// Adds what only the leader knows: who is silent, and how many managers may fail. Without an
+    /// answer it stays unknown.
     async fn ask_leader(&self, status: &mut GetRaftStatusResponse) {
         let leader = status.members.iter().find(|member| member.leader);
         let leader = leader.filter(|leader| leader.raft_id != status.raft_id);
@@ -65,8 +67,8 @@ impl RaftAdminService {
         }
     }
 
-    /// Transfers the leadership and returns the new leader's node id. An empty target means the member with the most
-    /// recent log, or this manager while a stock manager leads.
+    /// Transfers the leadership and returns the new leader's node id. An empty target means the
+    /// member with the most recent log, or this manager while a stock manager leads.
     pub async fn transfer(&self, target: &str) -> Result<String, NodeError> {
         let to = match target {
             "" => None,

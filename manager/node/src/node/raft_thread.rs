@@ -1,5 +1,6 @@
-//! The thread of the raft node and its connections. On the other threads, its messages would wait behind the calls of
-//! thousands of workers, and a leader that is short of CPU would lose its followers.
+//! The thread of the raft node and its connections. On the other threads, its messages would wait
+//! behind the calls of thousands of workers, and a leader that is short of CPU would lose its
+//! followers.
 
 use std::{convert::Infallible, io, thread};
 

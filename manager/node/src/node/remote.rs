@@ -1,5 +1,5 @@
-//! The remote listener of a manager: up before the raft node is, because the leader dials back while this manager
-//! joins. Until then only Health answers.
+//! The remote listener of a manager: up before the raft node is, because the leader dials back
+//! while this manager joins. Until then only Health answers.
 
 use std::{
     convert::Infallible,

@@ -12,7 +12,8 @@ use tonic::Code;
 /// The words by which the CA refuses a request that proves nothing (SwarmKit's text).
 const NEEDS_TOKEN: &str = "A valid join token is necessary to join this cluster";
 
-/// Resolves when a manager refuses this node's session because it was removed, and the CA confirms it.
+/// Resolves when a manager refuses this node's session because it was removed, and the CA confirms
+/// it.
 pub(super) async fn removed_from_cluster(
     mut session: watch::Receiver<AgentState>,
     managers: &dyn Managers,
@@ -34,10 +35,11 @@ pub(super) async fn removed_from_cluster(
     }
 }
 
-/// Asks the CA, over verified TLS, whether the cluster still has this node. Returns the reason if not.
+/// Asks the CA, over verified TLS, whether the cluster still has this node. Returns the reason if
+/// not.
 ///
-/// Only the leader answers, from what is committed, so it does not matter whether the manager that is asked is behind. And
-/// a certificate that has expired gets no answer: its connection fails.
+/// Only the leader answers, from what is committed, so it does not matter whether the manager that
+/// is asked is behind. And a certificate that has expired gets no answer: its connection fails.
 pub(super) async fn removal_reason(
     managers: &dyn Managers,
     security: &SecurityConfig,

@@ -1,7 +1,8 @@
-//! Makes a state folder of a backup, for a daemon that is in no swarm. The node then continues with it as after a restart.
+//! Makes a state folder of a backup, for a daemon that is in no swarm. The node then continues with
+//! it as after a restart.
 //!
-//! The folder is written below `<state>/restoring` and moved from there, the certificate last. A restore that a crash
-//! interrupts is discarded at the next start.
+//! The folder is written below `<state>/restoring` and moved from there, the certificate last. A
+//! restore that a crash interrupts is discarded at the next start.
 
 use std::{
     fs::{self, DirBuilder, File},
@@ -58,8 +59,9 @@ pub struct RestorePlan {
     pub force: bool,
 }
 
-/// Writes the state folder. Returns the unlock key of a locked swarm. After an error parts of the folder may be left, for the
-/// caller to delete. `host` is this machine's address, unless one is configured.
+/// Writes the state folder. Returns the unlock key of a locked swarm. After an error parts of the
+/// folder may be left, for the caller to delete. `host` is this machine's address, unless one is
+/// configured.
 pub async fn write_state(
     plan: RestorePlan,
     host: Option<String>,
@@ -141,8 +143,8 @@ pub async fn write_state(
     Ok(unlock_key)
 }
 
-/// Restores a backup into a temporary state folder, loads it as a manager would at its start, and deletes it. Only one
-/// rehearsal may run at a time.
+/// Restores a backup into a temporary state folder, loads it as a manager would at its start, and
+/// deletes it. Only one rehearsal may run at a time.
 pub async fn rehearse(
     facts: BackupFacts,
     content: Bytes,
@@ -188,8 +190,8 @@ fn load(folder: &std::path::Path, keyring: &Keyring) -> Result<(), NodeError> {
     Ok(())
 }
 
-/// The swarm with `own` as its only manager. Former members are not listed as removed: one that still runs would be told so
-/// when it sends a message here, and would give up its newer log.
+/// The swarm with `own` as its only manager. Former members are not listed as removed: one that
+/// still runs would be told so when it sends a message here, and would give up its newer log.
 fn alone(mut cluster: Cluster, old: ClusterSnapshot, own: &Member) -> (Cluster, ClusterSnapshot) {
     let mut former = former_members(&cluster);
     former.extend(old.members.iter().map(FormerMember::new));
@@ -273,7 +275,8 @@ impl NodeFiles {
         Ok(NodeFiles::new(&folder))
     }
 
-    /// Moves restored files to their places. The certificate goes last, because it marks the node as existing.
+    /// Moves restored files to their places. The certificate goes last, because it marks the node
+    /// as existing.
     fn install_restored(&self) -> Result<(), NodeError> {
         let folder = self.restoring();
         let moved = ["raft", "certificates"].into_iter().try_for_each(|name| {
@@ -284,7 +287,8 @@ impl NodeFiles {
         remove(&folder)
     }
 
-    /// Deletes what is left of a restore that was interrupted. One that had a certificate was complete.
+    /// Deletes what is left of a restore that was interrupted. One that had a certificate was
+    /// complete.
     pub fn discard_unfinished_restore(&self) -> Result<(), NodeError> {
         let folder = self.restoring();
         remove(&self.rehearsal())?;

@@ -1,4 +1,5 @@
-//! The main loop of a manager: it follows the cluster's settings, and runs the control loops while it leads.
+//! The main loop of a manager: it follows the cluster's settings, and runs the control loops while
+//! it leads.
 
 use std::sync::Arc;
 

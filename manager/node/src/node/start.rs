@@ -43,7 +43,8 @@ use crate::{
 
 /// How long a first certificate may take: the CA signs within moments, an external one may be slow.
 const ENROLL_TIME_MAX: Duration = Duration::from_secs(60);
-/// How long a joined node waits for its first session before it continues in the background (Docker's value).
+/// How long a joined node waits for its first session before it continues in the background
+/// (Docker's value).
 const SESSION_TIME_MAX: Duration = Duration::from_secs(20);
 /// How long undoing a failed join may take.
 const UNDO_TIME_MAX: Duration = Duration::from_secs(10);
@@ -76,9 +77,10 @@ impl Drop for NodeTask {
 }
 
 impl Node {
-    /// Starts a node. When this returns, the first manager of a cluster has written the initial objects, and a
-    /// joining manager has received the cluster's objects. After an error the state folder still has what was
-    /// written, for the caller to delete. The join is undone in the cluster if a manager can be reached.
+    /// Starts a node. When this returns, the first manager of a cluster has written the initial
+    /// objects, and a joining manager has received the cluster's objects. After an error the state
+    /// folder still has what was written, for the caller to delete. The join is undone in the
+    /// cluster if a manager can be reached.
     pub async fn start(
         config: &Config,
         files: NodeFiles,
@@ -301,8 +303,8 @@ impl NodeStarter<'_> {
         self.run(security, key_file, known, advertise, first).await
     }
 
-    /// The managers that the node remembers. A manager can do without, since its log names them; a worker would never find its
-    /// swarm again.
+    /// The managers that the node remembers. A manager can do without, since its log names them; a
+    /// worker would never find its swarm again.
     fn known_managers(&self, role: Role) -> Result<Vec<KnownManager>, NodeError> {
         let path = self.files.remotes();
         let what = match (remembered::load(&path), role) {
@@ -376,8 +378,8 @@ impl NodeStarter<'_> {
         if towards.is_some() {
             return Ok(Some(host(listen)));
         }
-        // Connecting a UDP socket sends nothing; it only looks up the route. The address is reserved for
-        // documentation (RFC 5737), so it has the default route.
+        // Connecting a UDP socket sends nothing; it only looks up the route. The address is
+        // reserved for documentation (RFC 5737), so it has the default route.
         let route = async {
             let socket = UdpSocket::bind((listen, 0)).await?;
             let probe: SocketAddr = if listen.is_ipv6() {

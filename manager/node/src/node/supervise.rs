@@ -32,15 +32,16 @@ use super::{
 };
 use crate::config::Config;
 
-/// How long a manager that was removed from the raft group waits for its worker certificate before it asks (SwarmKit's
-/// figure).
+/// How long a manager that was removed from the raft group waits for its worker certificate before
+/// it asks (SwarmKit's figure).
 const ROLE_CHANGE_TIME_MAX: Duration = Duration::from_secs(16);
 /// Pause before a manager that did not come up is started again.
 const RESTART_PAUSE: Duration = Duration::from_secs(2);
 /// The error of a manager that was restored from an old copy.
 const LOST_LOG: &str = "this manager's log lacks what it has acknowledged, as after putting its state folder back from an older copy; \
      it joins the raft group anew under another raft id, which needs a majority of the other managers";
-/// Pause before the CA is asked again whether the node was removed, when other managers say so and it did not confirm it.
+/// Pause before the CA is asked again whether the node was removed, when other managers say so and
+/// it did not confirm it.
 const REMOVAL_CHECK_PAUSE: Duration = Duration::from_secs(5);
 
 /// The parts of a node.
@@ -69,7 +70,8 @@ pub struct FirstManager {
     pub remote: Option<Remote>,
 }
 
-/// Starts a node. With a first manager it returns when that one is ready; the error of one that is not is the caller's.
+/// Starts a node. With a first manager it returns when that one is ready; the error of one that is
+/// not is the caller's.
 pub async fn start(
     parts: Parts,
     first: Option<FirstManager>,
@@ -98,8 +100,9 @@ pub async fn start(
                     }
                     Some(manager)
                 }
-                // Without a log it had to ask the others. They may be away, or have demoted or removed this node. Its
-                // agent finds that out, and meanwhile the manager is tried again.
+                // Without a log it had to ask the others. They may be away, or have demoted or
+                // removed this node. Its agent finds that out, and meanwhile the manager is tried
+                // again.
                 Err(
                     error @ (NodeError::Join { .. }
                     | NodeError::TimedOut { .. }
@@ -298,9 +301,10 @@ impl Supervisor {
         }
     }
 
-    /// Resolves when other members of the raft group refuse this manager because its node was removed, and the CA confirms
-    /// it. A manager that was removed while it was down learns of it only here: its own agent talks to itself, and the
-    /// others tell it nothing of the raft group any more.
+    /// Resolves when other members of the raft group refuse this manager because its node was
+    /// removed, and the CA confirms it. A manager that was removed while it was down learns of it
+    /// only here: its own agent talks to itself, and the others tell it nothing of the raft group
+    /// any more.
     async fn called_removed(&self) -> String {
         let mut running = self.manager.subscribe();
         loop {
@@ -314,7 +318,8 @@ impl Supervisor {
             tokio::select! {
                 addrs = called_removed => {
                     let managers = enroll::Remotes::new(addrs);
-                    // A group that has a leader knows its members better than whoever refuses one of them.
+                    // A group that has a leader knows its members better than whoever refuses one
+                    // of them.
                     let works = manager.as_ref().is_some_and(|manager| manager.has_leader());
                     if !works
                         && let Some(reason) = removal_reason(&managers, &self.parts.security).await
@@ -328,8 +333,8 @@ impl Supervisor {
         }
     }
 
-    /// After the removal from the raft group: waits for the worker certificate. Returns a reason if the cluster has
-    /// removed the node.
+    /// After the removal from the raft group: waits for the worker certificate. Returns a reason if
+    /// the cluster has removed the node.
     async fn await_worker_role(
         &self,
         managers: &dyn Managers,
@@ -410,7 +415,8 @@ impl Supervisor {
         files.end_join()?;
         // A restarted manager may have to wait for the others, but its operator needs access now.
         if waits && let Err(error) = manager.ready(founder).await {
-            // The group may have removed it, after a demotion. That is handled like the end of any other manager.
+            // The group may have removed it, after a demotion. That is handled like the end of any
+            // other manager.
             if rejoins && matches!(error, NodeError::Ended(_)) {
                 return Ok(task);
             }
@@ -419,7 +425,8 @@ impl Supervisor {
                 let left = manager.leave_raft_group().await;
                 task.stop();
                 task.ended().await;
-                // If the group still counts the member, it continues with its log at the next start.
+                // If the group still counts the member, it continues with its log at the next
+                // start.
                 if left {
                     files.delete_raft()?;
                 }

@@ -1,4 +1,5 @@
-//! Hands leadership over when the control loops hang. Raft has a thread of its own, so it would keep such a leader in office.
+//! Hands leadership over when the control loops hang. Raft has a thread of its own, so it would
+//! keep such a leader in office.
 
 use std::{
     sync::{
@@ -12,8 +13,8 @@ use skep_raft_group::RaftGroup;
 use tokio::time::sleep;
 
 const INTERVAL: Duration = Duration::from_millis(500);
-/// Checks without a sign of life, 10 s in all. An overloaded leader still gives some, and time in which the whole process
-/// was stopped does not count.
+/// Checks without a sign of life, 10 s in all. An overloaded leader still gives some, and time in
+/// which the whole process was stopped does not count.
 const MISSED_CHECKS_MAX: u32 = 20;
 
 /// Clones share the count of missed checks.

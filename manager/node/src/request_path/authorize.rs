@@ -1,5 +1,6 @@
-//! The layer that enforces the rights of users, and writes the audit log. The calls of `skep`, of the dashboard and of the Engine
-//! API all pass it. Root's reads pass unchanged, and so do its writes in a swarm without users.
+//! The layer that enforces the rights of users, and writes the audit log. The calls of `skep`, of
+//! the dashboard and of the Engine API all pass it. Root's reads pass unchanged, and so do its
+//! writes in a swarm without users.
 
 use std::{
     convert::Infallible,
@@ -178,7 +179,8 @@ impl Call {
         }
     }
 
-    /// Checks everything that can be checked before the call is made. Returns the user, unless it is root or none is needed.
+    /// Checks everything that can be checked before the call is made. Returns the user, unless it
+    /// is root or none is needed.
     async fn admit(&mut self, request: &mut Request<Body>) -> Result<Option<Principal>, Status> {
         let principal = match self.rule.need {
             Need::Anybody

@@ -1,4 +1,5 @@
-//! The gRPC messages in the bodies of calls: reads those of a request, and filters those of a response.
+//! The gRPC messages in the bodies of calls: reads those of a request, and filters those of a
+//! response.
 
 use std::{future::pending, sync::Arc};
 

@@ -7,9 +7,10 @@
 //!   Engine API ─────┘                       └─ gateway ─ the manager's services, here or on the leader
 //! ```
 //!
-//! The layers are listed in [`RequestPath::with_layer`]. Each sees the method's path, the [`Entrance`] and the [`Identity`] in the request's
-//! extensions, and the status of the response. To refuse a call, a layer answers `PERMISSION_DENIED` or `UNAUTHENTICATED`.
-//! Reads of the Engine API pass the layers too, but with empty bodies: see [`skep_client::backend::DirectCall`].
+//! The layers are listed in [`RequestPath::with_layer`]. Each sees the method's path, the
+//! [`Entrance`] and the [`Identity`] in the request's extensions, and the status of the response.
+//! To refuse a call, a layer answers `PERMISSION_DENIED` or `UNAUTHENTICATED`. Reads of the Engine
+//! API pass the layers too, but with empty bodies: see [`skep_client::backend::DirectCall`].
 
 mod authorize;
 mod log;
@@ -98,8 +99,8 @@ impl Service<Request<Body>> for RequestPath {
     }
 }
 
-/// Sets the entrance of a call on the control socket; the others already have theirs. Then sets its identity: that of its
-/// certificate, else of its token, else of its entrance.
+/// Sets the entrance of a call on the control socket; the others already have theirs. Then sets its
+/// identity: that of its certificate, else of its token, else of its entrance.
 fn identify(mut request: Request<Body>) -> Request<Body> {
     let user_agent = request.headers().get(USER_AGENT).and_then(|value| value.to_str().ok());
     let entrance = match user_agent.and_then(|text| text.split(' ').next()) {

@@ -1,7 +1,8 @@
 //! The end of the request path.
 //!
-//! `skep.v1.Daemon`, `skep.v1.Restore` and `skep.v1.Diagnosis` always answer. Other services are those of the manager, if
-//! one is running. Otherwise the error says what state the daemon is in and what to do.
+//! `skep.v1.Daemon`, `skep.v1.Restore` and `skep.v1.Diagnosis` always answer. Other services are
+//! those of the manager, if one is running. Otherwise the error says what state the daemon is in
+//! and what to do.
 
 use std::{
     convert::Infallible,
@@ -99,7 +100,8 @@ impl Service<Request<Body>> for Switch {
     }
 }
 
-/// Passes a request to the manager's gateway. A direct call is authorized there, and is never forwarded.
+/// Passes a request to the manager's gateway. A direct call is authorized there, and is never
+/// forwarded.
 fn to_manager(
     gateway: Gateway<Routes>,
     mut request: Request<Body>,

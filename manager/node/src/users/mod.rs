@@ -1,7 +1,8 @@
 //! Users, their credentials, and their sign-ins.
 //!
-//! `service` is what administrators call, `sign_in` what everybody does. `accounts` has the transactions of both, and `oidc` talks
-//! to identity providers. Who may call what is decided in the request path.
+//! `service` is what administrators call, `sign_in` what everybody does. `accounts` has the
+//! transactions of both, and `oidc` talks to identity providers. Who may call what is decided in
+//! the request path.
 
 mod accounts;
 mod oidc;

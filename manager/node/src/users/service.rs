@@ -331,7 +331,8 @@ fn updated(
     if policy.exceptions.len() > EXCEPTIONS_MAX { Err(too_many()) } else { Ok(policy) }
 }
 
-/// Removes some of a provider's users and groups, and after the last of them the provider. Returns whether that is done.
+/// Removes some of a provider's users and groups, and after the last of them the provider. Returns
+/// whether that is done.
 fn remove_part_of_provider(tx: &mut Tx, name: &str) -> Result<bool, ControlError> {
     /// So many users with all their credentials fit into a transaction.
     const USERS_AT_ONCE: usize = BATCH_CHANGES_MAX / 20;

@@ -1,4 +1,5 @@
-//! `skep.v1.Authentication`. A sign-in with a provider gives a token of this swarm, so later calls do not need the provider.
+//! `skep.v1.Authentication`. A sign-in with a provider gives a token of this swarm, so later calls
+//! do not need the provider.
 
 use std::time::Duration;
 
@@ -23,7 +24,8 @@ use skep_control::{control::errors::ControlError, origin::Author};
 /// The metadata of a response with the name of the user who has signed in, for the audit log.
 pub(crate) const SIGNED_IN_USER: &str = "skep-user";
 
-/// How long a person stays signed in. A change of their groups at the provider takes at most as long.
+/// How long a person stays signed in. A change of their groups at the provider takes at most as
+/// long.
 const PERSON_LIFETIME: Duration = Duration::from_secs(12 * 3600);
 
 /// The same for a pipeline.

@@ -26,8 +26,8 @@ pub enum BeginError {
     Unreadable(#[from] ReadError),
 }
 
-/// The canary update for `new`, which is `old` with its next spec. If there is one, `new` gets the stable spec as its previous
-/// one, and its update status. `version` is that of the store.
+/// The canary update for `new`, which is `old` with its next spec. If there is one, `new` gets the
+/// stable spec as its previous one, and its update status. `version` is that of the store.
 pub fn begin(
     tables: &Tables,
     old: &Service,

@@ -1,10 +1,11 @@
 //! Canary updates: only a share of the slots gets the new spec, until that is promoted.
 //!
-//! The stable spec is the service's previous spec, so every kind of rollback returns to it. A slot is a canary if it holds a
-//! task of the new spec. All other slots are reconciled against the stable spec, so crashes and scaling spread nothing.
+//! The stable spec is the service's previous spec, so every kind of rollback returns to it. A slot
+//! is a canary if it holds a task of the new spec. All other slots are reconciled against the
+//! stable spec, so crashes and scaling spread nothing.
 //!
-//! `begin` decides whether a new spec starts a canary, `slots` chooses its slots, and `commands` promotes and aborts. The
-//! supervisor of updates judges the canaries.
+//! `begin` decides whether a new spec starts a canary, `slots` chooses its slots, and `commands`
+//! promotes and aborts. The supervisor of updates judges the canaries.
 
 mod begin;
 mod commands;

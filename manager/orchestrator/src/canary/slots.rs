@@ -34,8 +34,8 @@ pub(crate) struct StepPlan {
     pub is_unfinished: bool,
 }
 
-/// Plans a step with `limit` canaries. `slots` are those that the service keeps, and `updatable`, in order, those of them that
-/// can get a new task.
+/// Plans a step with `limit` canaries. `slots` are those that the service keeps, and `updatable`,
+/// in order, those of them that can get a new task.
 pub(crate) fn plan(
     tables: &Tables,
     service: &Service,
@@ -59,7 +59,8 @@ pub(crate) fn plan(
         Slot::Number(_) => true,
     };
 
-    // Canaries stay. Then come the slots that need a new task anyway, and those that are known to work.
+    // Canaries stay. Then come the slots that need a new task anyway, and those that are known to
+    // work.
     let mut ranked: Vec<(bool, bool, bool, Slot)> = Vec::new();
     let mut starting = 0;
     for (slot, tasks) in slots.iter().filter(|(slot, _)| has_node(slot)) {

@@ -1,12 +1,14 @@
-//! Moves: a running task is replaced on another node, because its node is being emptied or to spread the tasks evenly.
+//! Moves: a running task is replaced on another node, because its node is being emptied or to
+//! spread the tasks evenly.
 //!
-//! A move is an update of one slot to the same spec, by the rules of the service's updates. Start-first, the new task runs
-//! before the old one stops. Stop-first, the new task is prepared on its node before, so that nothing stops for a task that
-//! finds no node or image; then the old one stops if the service can do without it ([`policy`]).
+//! A move is an update of one slot to the same spec, by the rules of the service's updates.
+//! Start-first, the new task runs before the old one stops. Stop-first, the new task is prepared on
+//! its node before, so that nothing stops for a task that finds no node or image; then the old one
+//! stops if the service can do without it ([`policy`]).
 //!
-//! Labels of the tasks and nodes say what moves (`skep_proto::moves`), so the next leader goes on. [`plan`] chooses what
-//! begins, [`slot`] replaces one task, and [`status`] tells what each task waits for. [`rebalance`] marks tasks, and
-//! [`returns`] does so when a node has come back.
+//! Labels of the tasks and nodes say what moves (`skep_proto::moves`), so the next leader goes on.
+//! [`plan`] chooses what begins, [`slot`] replaces one task, and [`status`] tells what each task
+//! waits for. [`rebalance`] marks tasks, and [`returns`] does so when a node has come back.
 
 pub(super) mod plan;
 mod policy;

@@ -1,4 +1,5 @@
-//! Which moves begin next. Runs when something that moves has changed, and regularly while anything moves.
+//! Which moves begin next. Runs when something that moves has changed, and regularly while anything
+//! moves.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,7 +33,8 @@ use crate::{
 
 /// The shortest time between two plans: each reads every task of the services that move.
 const PLAN_INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// The longest time between two plans while anything moves. Tasks of other slots, which moves wait for, cause none.
+/// The longest time between two plans while anything moves. Tasks of other slots, which moves wait
+/// for, cause none.
 const PLAN_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// When a move is tried again whose new task did not start.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
@@ -153,7 +155,8 @@ impl MovePlan<'_> {
         }
     }
 
-    /// Moves tasks away from a node, or ends that when it is empty or its deadline is over. Returns the deadline.
+    /// Moves tasks away from a node, or ends that when it is empty or its deadline is over. Returns
+    /// the deadline.
     fn empty(&mut self, id: NodeId, moves: &Moves) -> Option<UnixMicros> {
         let drain = Drain::of(self.tables.get::<Node>(&id)?)?;
         let deadline = drain.deadline.map(UnixMicros::from);

@@ -140,8 +140,8 @@ impl ServiceMoves {
         if others >= self.policy.at_once { Err(MoveWait::OthersMove) } else { Ok(()) }
     }
 
-    /// Whether the task of the slot may stop before its new one runs. What is missing for another reason than a move keeps
-    /// every task.
+    /// Whether the task of the slot may stop before its new one runs. What is missing for another
+    /// reason than a move keeps every task.
     pub(crate) fn may_stop(&self, slot: Slot) -> Result<(), MoveWait> {
         if let Some(update) = &self.update {
             return Err(update.clone());

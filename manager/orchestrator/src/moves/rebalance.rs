@@ -13,8 +13,8 @@ use skep_store::{StoreError, Tables, Tx};
 
 use crate::update::config;
 
-/// Plans the fewest moves that spread the tasks of these services evenly. A service that is being updated is left alone: its
-/// tasks are replaced anyway, or wait for the operator.
+/// Plans the fewest moves that spread the tasks of these services evenly. A service that is being
+/// updated is left alone: its tasks are replaced anyway, or wait for the operator.
 pub fn rebalance(tables: &Tables, services: &[ServiceId], now: SystemTime) -> Vec<PlannedMove> {
     let rests = |id: &ServiceId| {
         tables.get::<Service>(id).is_some_and(|service| !config::is_under_way(service))
@@ -23,7 +23,8 @@ pub fn rebalance(tables: &Tables, services: &[ServiceId], now: SystemTime) -> Ve
     skep_scheduler::rebalance::rebalance(tables, &services, now)
 }
 
-/// Marks a task, which then moves when its service lets it. Nothing happens if the task has changed since the plan.
+/// Marks a task, which then moves when its service lets it. Nothing happens if the task has changed
+/// since the plan.
 pub fn mark(tx: &mut Tx, planned: &PlannedMove) -> Result<(), StoreError> {
     let stays = |task: &&Arc<Task>| {
         is_alive(task) && task.node_id == planned.from.as_str() && TaskMove::planned(task).is_none()

@@ -18,7 +18,8 @@ use skep_store::{Commit, Event, Kind, Selector, Store, Tables};
 
 use super::rebalance::{mark, rebalance};
 
-/// How long every node that came back must have stayed. Nothing moves to a node that comes and goes.
+/// How long every node that came back must have stayed. Nothing moves to a node that comes and
+/// goes.
 const STAY_MIN: Duration = Duration::from_secs(5 * 60);
 
 /// Nodes that came back, and since when they accept tasks.
@@ -30,7 +31,8 @@ struct Returns {
 }
 
 impl Returns {
-    /// A new leader does not know who came back lately: all count, and if everything is even, nothing moves.
+    /// A new leader does not know who came back lately: all count, and if everything is even,
+    /// nothing moves.
     fn of(tables: &Tables, now: SystemTime) -> Returns {
         let accepting = tables.all::<Node>().filter(|node| node_accepts_tasks(node));
         let mut returns = Returns::default();

@@ -24,7 +24,8 @@ use crate::{
     unix_micros::UnixMicros,
 };
 
-/// How long a new task may search for a node, and its networks for addresses, before the move is given up.
+/// How long a new task may search for a node, and its networks for addresses, before the move is
+/// given up.
 const START_WAIT: Duration = Duration::from_secs(10);
 /// When to ask again whether the service can do without the old task.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -119,8 +120,8 @@ pub(crate) fn updated_at(task: &Task) -> UnixMicros {
 }
 
 impl SlotState<'_> {
-    /// Begins to move the slot's only task. A task moves to rebalance only if it is marked, so that one that was
-    /// replaced meanwhile stays.
+    /// Begins to move the slot's only task. A task moves to rebalance only if it is marked, so that
+    /// one that was replaced meanwhile stays.
     pub(super) fn begin_move(&self, reason: MoveReason, rng: &mut dyn RngCore) -> Decision {
         let wanted = self.wanted();
         let mut decision = Decision { in_progress: wanted.len() > 1, ..Decision::default() };
@@ -185,8 +186,8 @@ impl SlotState<'_> {
         decision
     }
 
-    /// Stops the old task when the new one is prepared and the service can do without. `present` are the tasks of the
-    /// slot that have not failed. From then on it is a stop-first update.
+    /// Stops the old task when the new one is prepared and the service can do without. `present`
+    /// are the tasks of the slot that have not failed. From then on it is a stop-first update.
     pub(crate) fn take_over(
         &self,
         new: &Arc<Task>,

@@ -1,4 +1,5 @@
-//! What the tasks that are to move wait for. Computed from a view, so that every up-to-date manager gives the same answer.
+//! What the tasks that are to move wait for. Computed from a view, so that every up-to-date manager
+//! gives the same answer.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -33,7 +34,8 @@ pub struct MovingTask {
     pub reason: MoveReason,
     /// Whether its new task exists.
     pub begun: bool,
-    /// What it waits for. `None` if nothing is known that keeps it: it moves soon, unless no other node is suitable.
+    /// What it waits for. `None` if nothing is known that keeps it: it moves soon, unless no other
+    /// node is suitable.
     pub waits: Option<MoveWait>,
 }
 

@@ -97,7 +97,8 @@ async fn tasks_of_a_job_move_off_a_node_that_goes() {
     assert!(world.running(job).is_empty());
 }
 
-/// In SwarmKit the number to create is computed as a difference of unsigned numbers, which then is below zero.
+/// In SwarmKit the number to create is computed as a difference of unsigned numbers, which then is
+/// below zero.
 #[tokio::test]
 async fn fewer_at_a_time_than_run_already_is_no_trouble() {
     let mut world = World::of(2).await;

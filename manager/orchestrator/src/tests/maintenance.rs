@@ -1,4 +1,5 @@
-//! What the cluster does to tasks is no failure of theirs: it uses up no attempt, and no condition keeps their slots empty.
+//! What the cluster does to tasks is no failure of theirs: it uses up no attempt, and no condition
+//! keeps their slots empty.
 
 use skep_proto::{
     ids::ServiceId,

@@ -1,4 +1,5 @@
-//! The orchestrator in a cluster that follows simple rules ([`world`]), with a watchdog over every commit.
+//! The orchestrator in a cluster that follows simple rules ([`world`]), with a watchdog over every
+//! commit.
 
 mod globals;
 mod history;

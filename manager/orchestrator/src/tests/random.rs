@@ -1,5 +1,6 @@
-//! Clusters to which everything happens in a random order: specs change, nodes drain, fall and come back, tasks fail, leaders
-//! change. The watchdog looks on; in the end everything is as the specs say.
+//! Clusters to which everything happens in a random order: specs change, nodes drain, fall and come
+//! back, tasks fail, leaders change. The watchdog looks on; in the end everything is as the specs
+//! say.
 
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use skep_objects::task::state;

@@ -1,4 +1,5 @@
-//! What follows when tasks end: conditions, delays, limits, windows, and what a new leader makes of them.
+//! What follows when tasks end: conditions, delays, limits, windows, and what a new leader makes of
+//! them.
 
 use skep_objects::task::state;
 use skep_proto::swarmkit::{
@@ -115,7 +116,8 @@ async fn only_restarts_within_the_window_count() {
         (20, 60, 1, true),
         (70, 60, 1, false),
         (40, 60, 1, false),
-        // A window that could never hold two restarts: those count whose task did not live for a window.
+        // A window that could never hold two restarts: those count whose task did not live for a
+        // window.
         (1, 2, 5, true),
         (1, 5, 5, true),
         (7, 5, 5, false),

@@ -28,7 +28,8 @@ async fn up(spec: ServiceSpec) -> (World, skep_proto::ids::ServiceId) {
 
 #[tokio::test]
 async fn an_update_moves_as_many_at_a_time_as_it_may() {
-    // (replicas, parallelism, delay, start first, fewest running, most running, seconds until complete)
+    // (replicas, parallelism, delay, start first, fewest running, most running, seconds until
+    // complete)
     for (replicas, parallelism, delay, start_first, fewest, most, takes) in [
         (6, 1, 0, false, 5, 6, 5),
         (6, 2, 10, false, 4, 6, 35),
@@ -290,7 +291,8 @@ async fn failures_count_across_leaders() {
     }
 }
 
-/// A slot on a node that only the old task has, which is to run until the new one does: SwarmKit waits for ever.
+/// A slot on a node that only the old task has, which is to run until the new one does: SwarmKit
+/// waits for ever.
 #[tokio::test]
 async fn an_update_whose_tasks_can_never_start_ends_as_its_failure_action_says() {
     for (action, changes, state, message, images) in [

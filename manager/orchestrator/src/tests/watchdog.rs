@@ -119,8 +119,9 @@ fn assert_enough_run(tables: &Tables, moved: &Task) {
     assert!(replaced || away <= allowed, "{away} away, {allowed} allowed, after {moved:?} moved");
 }
 
-/// Whether there is a reason to stop the task: it ended, or its node keeps no tasks, or its service is gone, wants another spec
-/// or fewer tasks, or has another task in its slot, wanted or completed.
+/// Whether there is a reason to stop the task: it ended, or its node keeps no tasks, or its service
+/// is gone, wants another spec or fewer tasks, or has another task in its slot, wanted or
+/// completed.
 fn has_cause(tables: &Tables, task: &Task) -> bool {
     let node = tables.get_text::<Node>(&task.node_id).map(|node| &**node);
     let displaced = !task.node_id.is_empty() && is_unavailable(node);

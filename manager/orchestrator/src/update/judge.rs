@@ -1,5 +1,6 @@
-//! Judges an update from its tasks, its query and the time: whether its canaries hold or are promoted, and whether it has
-//! failed. It has no store and no clock. Times are kept in memory, so a new leader waits for each of them again.
+//! Judges an update from its tasks, its query and the time: whether its canaries hold or are
+//! promoted, and whether it has failed. It has no store and no clock. Times are kept in memory, so
+//! a new leader waits for each of them again.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -149,8 +150,8 @@ impl Judge {
         Some(self.overdue(service, &new, now).unwrap_or_else(starting))
     }
 
-    /// The verdict on canaries that all run. `Some(None)` during the monitor time, and `None` while a new leader has not
-    /// evaluated the query of a step that holds.
+    /// The verdict on canaries that all run. `Some(None)` during the monitor time, and `None` while
+    /// a new leader has not evaluated the query of a step that holds.
     fn hold(
         &mut self,
         service: &Service,
@@ -204,7 +205,8 @@ impl Judge {
         }))
     }
 
-    /// The failure of an update that has passed its progress deadline. Configured pauses do not count.
+    /// The failure of an update that has passed its progress deadline. Configured pauses do not
+    /// count.
     fn overdue(&self, service: &Service, new: &[&Task], now: Instant) -> Option<Verdict> {
         let (settings, plan) = (ServiceSettings::of_service(service), UpdatePlan::of(service));
         let deadline = settings.update_deadline()?;
@@ -240,7 +242,8 @@ impl Judge {
         })
     }
 
-    /// Takes the result of a [`due_query`](Self::due_query). An empty result or NaN neither passes nor fails.
+    /// Takes the result of a [`due_query`](Self::due_query). An empty result or NaN neither passes
+    /// nor fails.
     pub(crate) fn take_result(&mut self, gate: &Gate, since: Instant, result: QueryResult) {
         let Some(healthy) = self.healthy.as_mut().filter(|healthy| healthy.since == since) else {
             return;
@@ -262,7 +265,8 @@ impl Judge {
     }
 }
 
-/// The tasks of the service's spec. Most others are told apart once for their version, because comparing specs is slow.
+/// The tasks of the service's spec. Most others are told apart once for their version, because
+/// comparing specs is slow.
 fn new_tasks<'t>(tables: &'t Tables, service: &Service) -> Option<Vec<&'t Task>> {
     let (spec, mut is_similar) = (&service.spec.as_ref()?.task, BTreeMap::new());
     let tasks = tables.find::<Task>(By::Service(service.id.parse().ok()?)).map(|task| &**task);
@@ -275,7 +279,8 @@ fn new_tasks<'t>(tables: &'t Tables, service: &Service) -> Option<Vec<&'t Task>>
     Some(tasks.filter(is_new).collect())
 }
 
-/// A canary that has failed in this step, if more have than the update tolerates. Canaries are monitored while they hold.
+/// A canary that has failed in this step, if more have than the update tolerates. Canaries are
+/// monitored while they hold.
 fn failure(
     service: &Service,
     canary: &CanaryUpdate,

@@ -1,9 +1,10 @@
-//! The state machine of an update, without a store or a clock. Its input are events of tasks and the time; its output
-//! are the next slots to update, and the result.
+//! The state machine of an update, without a store or a clock. Its input are events of tasks and
+//! the time; its output are the next slots to update, and the result.
 //!
-//! A slot is *in change* from its start until the new task runs or has failed, and the delay after that is over. At
-//! most `parallelism` slots are in change. Each new task is monitored from the moment it runs; one that ends within
-//! the monitor time is a failure. After the last slot one more monitor time passes before the update is complete.
+//! A slot is *in change* from its start until the new task runs or has failed, and the delay after
+//! that is over. At most `parallelism` slots are in change. Each new task is monitored from the
+//! moment it runs; one that ends within the monitor time is a failure. After the last slot one more
+//! monitor time passes before the update is complete.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,5 +1,6 @@
-//! Builds an update from the store, also one that an earlier leader began. The progress is derived from the versions
-//! and timestamps of the tasks: which slots are updated, which new tasks are still monitored, and how many failed.
+//! Builds an update from the store, also one that an earlier leader began. The progress is derived
+//! from the versions and timestamps of the tasks: which slots are updated, which new tasks are
+//! still monitored, and how many failed.
 
 use std::sync::Arc;
 
@@ -29,7 +30,8 @@ pub(in super::super) struct UpdateSetup<'a> {
     service: &'a Service,
     now: UnixMicros,
     update: Update,
-    /// Outdated slots. Those without a running task come first, because updating them costs nothing.
+    /// Outdated slots. Those without a running task come first, because updating them costs
+    /// nothing.
     dirty: Vec<(Cost, Slot)>,
     /// When the update began, if this one resumes it.
     resumed_from: Option<UnixMicros>,
@@ -128,8 +130,8 @@ impl<'a> UpdateSetup<'a> {
         }
     }
 
-    /// Whether the task ended by itself within the monitor time. When it started to run is unknown, so the time since
-    /// its creation counts.
+    /// Whether the task ended by itself within the monitor time. When it started to run is unknown,
+    /// so the time since its creation counts.
     fn failed_early(&self, task: &Task) -> bool {
         let ended = task.status.as_ref().map(UnixMicros::of_status).unwrap_or_default();
         let lived = ended.since(UnixMicros::created(task));

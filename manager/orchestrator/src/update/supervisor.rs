@@ -1,4 +1,5 @@
-//! The loop that follows updates with canaries or a progress deadline. It costs nothing while there are none.
+//! The loop that follows updates with canaries or a progress deadline. It costs nothing while there
+//! are none.
 
 use std::{collections::BTreeMap, pin::Pin, sync::Arc, time::Duration};
 
@@ -60,7 +61,8 @@ struct Judged {
     verdict: Verdict,
 }
 
-/// Evaluates a query, the second argument, at the Prometheus with this URL. The future must have a timeout.
+/// Evaluates a query, the second argument, at the Prometheus with this URL. The future must have a
+/// timeout.
 pub type MetricQuery =
     Arc<dyn Fn(String, String) -> Pin<Box<dyn Future<Output = QueryResult> + Send>> + Send + Sync>;
 

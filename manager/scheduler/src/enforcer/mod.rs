@@ -1,8 +1,8 @@
-//! The constraint enforcer. It rejects running tasks whose node no longer fits, because a label, an address or the
-//! resources have changed. The orchestrator replaces them elsewhere.
+//! The constraint enforcer. It rejects running tasks whose node no longer fits, because a label, an
+//! address or the resources have changed. The orchestrator replaces them elsewhere.
 //!
-//! It checks a node after a relevant change, and all nodes when a leadership begins. Paused and drained nodes are
-//! skipped: their tasks stay, or are moved anyway.
+//! It checks a node after a relevant change, and all nodes when a leadership begins. Paused and
+//! drained nodes are skipped: their tasks stay, or are moved anyway.
 
 mod rules;
 #[cfg(test)]
@@ -23,7 +23,8 @@ pub const REJECTED_ERR: &str = "assigned node no longer meets constraints";
 /// Pause before a retry after a refused write.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// Enforces constraints while this manager leads. Never returns; safe to drop: the next leader checks every node.
+/// Enforces constraints while this manager leads. Never returns; safe to drop: the next leader
+/// checks every node.
 pub async fn run(store: Store) {
     loop {
         let (view, mut watcher) = store.watch(Selector::kinds(&[Kind::Node]));
@@ -96,7 +97,8 @@ async fn enforce(store: &Store, nodes: &BTreeSet<NodeId>) -> Result<(), Refused>
     Ok(())
 }
 
-/// Rejects the task, if it is still there and the rules read the same of its node. Any other node triggers another check.
+/// Rejects the task, if it is still there and the rules read the same of its node. Any other node
+/// triggers another check.
 fn reject(tx: &mut Tx, id: &TaskId, node: &Node) -> Result<(), StoreError> {
     let same =
         tx.get_text::<Node>(&node.id).is_some_and(|now| !rules::reads_differently(node, now));

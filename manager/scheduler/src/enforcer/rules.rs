@@ -25,8 +25,8 @@ pub fn reads_differently(old: &Node, new: &Node) -> bool {
         || addr(old) != addr(new)
 }
 
-/// The tasks whose constraints the node does not meet, or whose reservations no longer fit. Older tasks take
-/// precedence.
+/// The tasks whose constraints the node does not meet, or whose reservations no longer fit. Older
+/// tasks take precedence.
 pub fn misplaced(tables: &Tables, node: &Node) -> Vec<TaskId> {
     let Ok(id) = node.id.parse::<NodeId>() else { return Vec::new() };
     if !is_active(node) {
@@ -42,8 +42,8 @@ pub fn misplaced(tables: &Tables, node: &Node) -> Vec<TaskId> {
     rejected.filter_map(|task| task.id.parse().ok()).collect()
 }
 
-/// The service's current constraints count. After an update that changes only the constraints, tasks keep the old
-/// ones in their spec if their node meets the new ones.
+/// The service's current constraints count. After an update that changes only the constraints,
+/// tasks keep the old ones in their spec if their node meets the new ones.
 fn meets_constraints(tables: &Tables, task: &Task, node: &Node) -> bool {
     let service = tables.get_text::<Service>(&task.service_id);
     let spec = match service {
@@ -75,8 +75,8 @@ impl Room {
         })
     }
 
-    /// Takes the task's reservation. Returns false, without a change, if it does not fit. A task that is not assigned
-    /// yet takes nothing.
+    /// Takes the task's reservation. Returns false, without a change, if it does not fit. A task
+    /// that is not assigned yet takes nothing.
     fn take(&mut self, task: &Task) -> bool {
         let state = task::state(task);
         if state < i32::from(TaskState::Assigned) {

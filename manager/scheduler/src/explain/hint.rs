@@ -21,8 +21,8 @@ use crate::{
 /// Label values listed in a hint.
 const VALUES_NAMED_MAX: usize = 8;
 
-/// How to satisfy the filter. `failing` are the nodes that fail at it, `near` those that fail at no other one, and
-/// `all` every node.
+/// How to satisfy the filter. `failing` are the nodes that fail at it, `near` those that fail at no
+/// other one, and `all` every node.
 pub fn hint(
     filter: Filter,
     spec: &GroupSpec,

@@ -1,4 +1,5 @@
-//! Explains why nodes do not take a task, and what would help. Pure, with the scheduler's own filters.
+//! Explains why nodes do not take a task, and what would help. Pure, with the scheduler's own
+//! filters.
 
 mod amount;
 mod detail;

@@ -7,7 +7,8 @@ use crate::{
 };
 use skep_proto::swarmkit::GenericResource;
 
-/// What the nodes say to the task, a line each: the summary, each filter with its nodes, and the hints.
+/// What the nodes say to the task, a line each: the summary, each filter with its nodes, and the
+/// hints.
 fn explained(cluster: &mut Cluster, task: &Task) -> String {
     let id = task.id.parse().unwrap();
     let key = GroupKey::of(task, id);

@@ -1,8 +1,8 @@
 //! Placement constraints: `key == value` and `key != value`.
 //!
-//! SwarmKit's semantics: values are compared as a whole, ignoring ASCII case. A missing label counts as empty. An
-//! unknown key matches no node, whatever the operator. Label names are case-sensitive, the prefixes before them are
-//! not.
+//! SwarmKit's semantics: values are compared as a whole, ignoring ASCII case. A missing label
+//! counts as empty. An unknown key matches no node, whatever the operator. Label names are
+//! case-sensitive, the prefixes before them are not.
 
 use std::net::IpAddr;
 
@@ -127,7 +127,8 @@ impl Constraint {
         let as_written = Form::Role.translate(text);
         let text = as_written.as_deref().unwrap_or(text);
         let constraint = || text.to_owned();
-        // The first operator separates key and value. A second one would be part of the value, where it is invalid.
+        // The first operator separates key and value. A second one would be part of the value,
+        // where it is invalid.
         let split = |operator: Operator| {
             let (key, value) = text.split_once(operator.as_str())?;
             Some((key, operator, value))
@@ -245,8 +246,8 @@ impl Constraints {
     }
 }
 
-/// The value of the node's label for the key of a constraint or preference. `None` if the key is not a label, empty
-/// if the node does not have it.
+/// The value of the node's label for the key of a constraint or preference. `None` if the key is
+/// not a label, empty if the node does not have it.
 pub fn label<'a>(node: &'a Node, key: &str) -> Option<&'a str> {
     if let Some(name) = after(key, NODE_LABELS) {
         return Some(node_label(node, name));

@@ -1,7 +1,8 @@
 //! Generic resources of a node: discrete ones (4 of "ssd-slots") and named ones ("gpu": a, b, c).
 //!
-//! A task reserves a number of a kind. Of a discrete kind it gets that number, of a named kind that many names, which
-//! it has until it stops. If a node reports a kind in both ways, only the names count.
+//! A task reserves a number of a kind. Of a discrete kind it gets that number, of a named kind that
+//! many names, which it has until it stops. If a node reports a kind in both ways, only the names
+//! count.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -90,8 +91,8 @@ impl GenericPool {
         Some(claimed)
     }
 
-    /// Takes exactly these resources, which a task has. Returns whether all were free. Others are skipped, so that
-    /// the pool never becomes negative.
+    /// Takes exactly these resources, which a task has. Returns whether all were free. Others are
+    /// skipped, so that the pool never becomes negative.
     pub fn take(&mut self, held: &[GenericResource]) -> bool {
         let mut all = true;
         for resource in held {

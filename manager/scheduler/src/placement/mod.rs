@@ -22,7 +22,8 @@ pub fn node_accepts_tasks(node: &Node) -> bool {
     is_ready(node) && is_active(node) && can_run_tasks(node)
 }
 
-/// Whether the node can run tasks at all: the node of a Skep manager cannot, whatever its availability.
+/// Whether the node can run tasks at all: the node of a Skep manager cannot, whatever its
+/// availability.
 pub fn can_run_tasks(node: &Node) -> bool {
     skep_objects::node::runs_tasks(node, node.description.as_ref())
 }
@@ -33,7 +34,8 @@ pub fn is_ready(node: &Node) -> bool {
     state == Some(node_status::State::Ready.into())
 }
 
-/// Whether the node's availability lets tasks in. A node without a spec is as one with an empty one: active.
+/// Whether the node's availability lets tasks in. A node without a spec is as one with an empty
+/// one: active.
 pub fn is_active(node: &Node) -> bool {
     let availability = node.spec.as_ref().map_or(0, |spec| spec.availability);
     availability == i32::from(node_spec::Availability::Active)

@@ -2,8 +2,8 @@
 
 use skep_proto::swarmkit::{Node, Platform};
 
-/// Whether the node has one of the platforms. An empty list or field matches everything. A node that reports no
-/// platform matches nothing else.
+/// Whether the node has one of the platforms. An empty list or field matches everything. A node
+/// that reports no platform matches nothing else.
 pub fn platform_matches(platforms: &[Platform], node: &Node) -> bool {
     if platforms.is_empty() {
         return true;

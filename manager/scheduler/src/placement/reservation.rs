@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use skep_proto::swarmkit::{Resources, TaskSpec, generic_resource::Resource};
 
-/// CPU, memory and generic resources that a task reserves. Limits do not count: they set nothing aside.
+/// CPU, memory and generic resources that a task reserves. Limits do not count: they set nothing
+/// aside.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reservation {
     /// Billionths of a CPU.
@@ -33,8 +34,8 @@ fn asked(resources: &Resources) -> Reservation {
     for resource in &resources.generic {
         let (kind, value) = match &resource.resource {
             Some(Resource::DiscreteResourceSpec(own)) => (own.kind.clone(), own.value),
-            // Nodes give out names as they choose. No node has a kind of this text, so the task waits, as with a stock
-            // manager, and the text says why.
+            // Nodes give out names as they choose. No node has a kind of this text, so the task
+            // waits, as with a stock manager, and the text says why.
             Some(Resource::NamedResourceSpec(own)) => {
                 (format!("{}={} (only a number can be reserved)", own.kind, own.value), 1)
             }

@@ -1,11 +1,13 @@
-//! Rebalancing: the fewest moves of running tasks after which they are as even as the scheduler would have placed them.
+//! Rebalancing: the fewest moves of running tasks after which they are as even as the scheduler
+//! would have placed them.
 //!
-//! `plan` turns the cluster into a `network` of flows, which is as even as possible when no cycle in it makes the cost
-//! lower. The cost is the scheduler's measure, in its order: the tasks of each service over its preferences, then over
-//! the nodes, then all tasks over the nodes. The number of moves comes last.
+//! `plan` turns the cluster into a `network` of flows, which is as even as possible when no cycle
+//! in it makes the cost lower. The cost is the scheduler's measure, in its order: the tasks of each
+//! service over its preferences, then over the nodes, then all tasks over the nodes. The number of
+//! moves comes last.
 //!
-//! A task only moves to a node that has room for it now, so that moves need no order. With reservations or host ports,
-//! another plan may therefore be more even.
+//! A task only moves to a node that has room for it now, so that moves need no order. With
+//! reservations or host ports, another plan may therefore be more even.
 
 mod network;
 mod plan;
@@ -55,7 +57,8 @@ pub struct MovableService {
     pub tasks: BTreeMap<NodeIndex, Vec<(u64, TaskId)>>,
 }
 
-/// Plans the moves for these services. Jobs, global and sticky services, and tasks that do not run or move already stay.
+/// Plans the moves for these services. Jobs, global and sticky services, and tasks that do not run
+/// or move already stay.
 pub fn rebalance(tables: &Tables, services: &[ServiceId], now: SystemTime) -> Vec<PlannedMove> {
     let mut state = SchedulerState::load(tables, now);
     // Tasks without a node are placed meanwhile, but nobody knows where.

@@ -1,17 +1,19 @@
-//! A network of flows with convex costs. Each service sends its tasks to the nodes, over the branches of its placement
-//! preferences, and the nodes send all their tasks to one sink. The flow costs least when no cycle of changes costs less
-//! than nothing, so such cycles are searched for and followed until there are none.
+//! A network of flows with convex costs. Each service sends its tasks to the nodes, over the
+//! branches of its placement preferences, and the nodes send all their tasks to one sink. The flow
+//! costs least when no cycle of changes costs less than nothing, so such cycles are searched for
+//! and followed until there are none.
 
 use std::ops::{Add, Range};
 
 use super::rooms::{RoomNeeded, Rooms};
 
-/// Checks of single arcs before the search ends, so that no cluster keeps a thread busy for long. What was found until then
-/// is still better than before.
+/// Checks of single arcs before the search ends, so that no cluster keeps a thread busy for long.
+/// What was found until then is still better than before.
 const CHECKS_MAX: u64 = 400_000_000;
 
-/// A cost: the most important part first. The last but two is the spread of services over nodes, then comes that of all
-/// tasks, then the number of moves. Those before are preferences, outermost first.
+/// A cost: the most important part first. The last but two is the spread of services over nodes,
+/// then comes that of all tasks, then the number of moves. Those before are preferences, outermost
+/// first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Cost<const PARTS: usize>([i64; PARTS]);
 
@@ -136,7 +138,8 @@ impl Network {
         false
     }
 
-    /// The changes of all cycles among the last steps to each vertex. Every one of them costs less than nothing.
+    /// The changes of all cycles among the last steps to each vertex. Every one of them costs less
+    /// than nothing.
     fn cycles(&self, reached_by: &[Option<Change>]) -> Vec<Change> {
         let mut seen_from = vec![usize::MAX; reached_by.len()];
         let mut changes = Vec::new();

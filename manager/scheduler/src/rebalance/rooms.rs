@@ -1,5 +1,5 @@
-//! Free resources and ports of the nodes while moves are planned. What a task leaves behind is not free before the new
-//! task runs, so it does not count.
+//! Free resources and ports of the nodes while moves are planned. What a task leaves behind is not
+//! free before the new task runs, so it does not count.
 
 use std::{collections::HashMap, sync::Arc, time::SystemTime};
 

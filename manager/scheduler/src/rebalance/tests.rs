@@ -102,7 +102,8 @@ impl Cluster {
         counts
     }
 
-    /// How uneven a distribution is: over zones, of each service, and of all. Then how many tasks have moved.
+    /// How uneven a distribution is: over zones, of each service, and of all. Then how many tasks
+    /// have moved.
     fn cost(&self, counts: &[Vec<i64>]) -> [i64; 4] {
         let mut cost = [0; 4];
         let mut total: Vec<i64> = self.others.iter().map(|n| i64::try_from(*n).unwrap()).collect();

@@ -210,8 +210,8 @@ fn one_task_on_one_node() {
     }
 }
 
-/// A node and the tasks on it, and a new task that this filter alone keeps off the node. Exhaustive, so that a new filter
-/// needs a case here.
+/// A node and the tasks on it, and a new task that this filter alone keeps off the node.
+/// Exhaustive, so that a new filter needs a case here.
 fn rejected_only_by(filter: Filter) -> (Node, Vec<Task>, Task) {
     let on_node = |task: Task| vec![on(task, "n", TaskState::Running)];
     let task = task("web.1");

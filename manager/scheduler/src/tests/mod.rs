@@ -1,4 +1,5 @@
-//! The scheduler as tables: nodes and tasks in, placements and explanations out. Only `store` needs a store.
+//! The scheduler as tables: nodes and tasks in, placements and explanations out. Only `store` needs
+//! a store.
 
 mod filters;
 mod properties;

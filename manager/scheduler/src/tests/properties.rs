@@ -32,7 +32,8 @@ fn number_of(node: &str) -> usize {
 }
 
 proptest! {
-    /// Tasks go to where the fewest are: after a pass, a node that got any has at most one more than any node of the leaf.
+    /// Tasks go to where the fewest are: after a pass, a node that got any has at most one more
+    /// than any node of the leaf.
     #[test]
     fn a_leaf_is_even(nodes in any_nodes(), tasks in 1u64..60) {
         let by_zone = |task| spread_over(task, &["node.labels.zone"]);
@@ -58,7 +59,8 @@ proptest! {
         }
     }
 
-    /// With reservations: nothing is overdrawn, what waits fits nowhere, and as many are placed as fit.
+    /// With reservations: nothing is overdrawn, what waits fits nowhere, and as many are placed as
+    /// fit.
     #[test]
     fn nodes_are_filled_and_not_overfilled(
         cpus in prop::collection::vec(0i64..9, 1..12),

@@ -1,5 +1,5 @@
-//! Changes of the root CA after a change of the CA settings. `skep_ca::rotation` decides; this module contacts
-//! external CAs and has the new root cross-signed.
+//! Changes of the root CA after a change of the CA settings. `skep_ca::rotation` decides; this
+//! module contacts external CAs and has the new root cross-signed.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -61,7 +61,8 @@ impl Roots {
         })
     }
 
-    /// The new root, signed by the current one: by its key if that is here, else by its external CA.
+    /// The new root, signed by the current one: by its key if that is here, else by its external
+    /// CA.
     async fn cross_sign(
         &self,
         current: &swarmkit::RootCa,

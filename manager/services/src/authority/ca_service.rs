@@ -17,7 +17,8 @@ pub struct CaService {
 
 #[tonic::async_trait]
 impl Ca for CaService {
-    /// The root certificate as join tokens pin it: byte for byte as stored, and the old one until a rotation ends.
+    /// The root certificate as join tokens pin it: byte for byte as stored, and the old one until a
+    /// rotation ends.
     async fn get_root_ca_certificate(
         &self,
         _: Request<GetRootCaCertificateRequest>,
@@ -31,8 +32,8 @@ impl Ca for CaService {
         Ok(Response::new(GetRootCaCertificateResponse { certificate }))
     }
 
-    /// The key that managers seal their keys with, empty when the cluster is not locked, and the version of the cluster
-    /// that it belongs to. The gateway lets managers in only.
+    /// The key that managers seal their keys with, empty when the cluster is not locked, and the
+    /// version of the cluster that it belongs to. The gateway lets managers in only.
     async fn get_unlock_key(
         &self,
         _: Request<GetUnlockKeyRequest>,

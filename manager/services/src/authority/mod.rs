@@ -1,8 +1,10 @@
-//! The cluster's certificate authority: root download, certificate issuance and status, and the unlock key. On the
-//! leader also the loops that sign pending requests and carry out root rotations.
+//! The cluster's certificate authority: root download, certificate issuance and status, and the
+//! unlock key. On the leader also the loops that sign pending requests and carry out root
+//! rotations.
 //!
-//! A certificate request is a write: the CSR is stored in the node object, the leader's signing loop stores the
-//! certificate there, and the caller watches the object. So a request survives a change of leadership.
+//! A certificate request is a write: the CSR is stored in the node object, the leader's signing
+//! loop stores the certificate there, and the caller watches the object. So a request survives a
+//! change of leadership.
 
 mod ca_change;
 mod ca_service;
@@ -38,7 +40,8 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// For the manager with this store and identity. The cluster is the one that the identity is of.
+    /// For the manager with this store and identity. The cluster is the one that the identity is
+    /// of.
     pub fn new(
         store: Store,
         security: SecurityConfig,
@@ -55,12 +58,14 @@ impl Authority {
         }
     }
 
-    /// Signs pending requests while this manager leads. Never returns; safe to drop: the next leader continues.
+    /// Signs pending requests while this manager leads. Never returns; safe to drop: the next
+    /// leader continues.
     pub async fn sign(self) {
         signer::run(self.store, self.security, self.clock, &self.signing).await;
     }
 
-    /// Carries out root rotations while this manager leads. Never returns; safe to drop: the next leader continues.
+    /// Carries out root rotations while this manager leads. Never returns; safe to drop: the next
+    /// leader continues.
     pub async fn rotate(self) {
         rotation::run(self.store.clone(), self.cluster_id()).await;
     }

@@ -25,8 +25,8 @@ use super::{
 
 /// How long a request waits for the signing loop of a new leader. Clients give a call five seconds.
 const STARTING_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a status is waited for before the answer is that nothing has changed. Clients ask every five seconds; this
-/// bounds those that never hang up.
+/// How long a status is waited for before the answer is that nothing has changed. Clients ask every
+/// five seconds; this bounds those that never hang up.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(60);
 /// New ids that are tried before a collision counts as a fault.
 const ID_ATTEMPTS: usize = 3;
@@ -39,8 +39,8 @@ pub struct NodeCaService {
 
 #[tonic::async_trait]
 impl NodeCa for NodeCaService {
-    /// Leaves the request in the node's object, which is made for a holder of a token. When the call is dropped the
-    /// request may still stand.
+    /// Leaves the request in the node's object, which is made for a holder of a token. When the
+    /// call is dropped the request may still stand.
     async fn issue_node_certificate(
         &self,
         request: Request<IssueNodeCertificateRequest>,
@@ -56,8 +56,8 @@ impl NodeCa for NodeCaService {
         }
         self.signer_runs().await?;
         let store = &self.authority.store;
-        // Anybody may ask, as often as the network allows. So those without proof are refused first and at once: the
-        // transaction holds up the cluster's writes.
+        // Anybody may ask, as often as the network allows. So those without proof are refused first
+        // and at once: the transaction holds up the cluster's writes.
         if let Some(cluster) = cluster::get(&store.view()) {
             certificate_request(&caller, &request, cluster)
                 .map_err(|refused| self.refusal(&caller, refused))?;
@@ -100,7 +100,8 @@ impl NodeCa for NodeCaService {
         Ok(Response::new(issued.await.map_err(status)?))
     }
 
-    /// Returns when the request is answered, or after a minute with the current status. Safe to drop.
+    /// Returns when the request is answered, or after a minute with the current status. Safe to
+    /// drop.
     async fn node_certificate_status(
         &self,
         request: Request<NodeCertificateStatusRequest>,
@@ -123,7 +124,8 @@ impl NodeCa for NodeCaService {
 }
 
 impl NodeCaService {
-    /// Counts a wrong token. A right one is never throttled: it cannot be guessed, and many nodes may share an address.
+    /// Counts a wrong token. A right one is never throttled: it cannot be guessed, and many nodes
+    /// may share an address.
     fn refusal(&self, caller: &Caller, refused: Refused) -> Status {
         let (throttle, now) =
             (&self.authority.wrong_tokens, tokio::time::Instant::now().into_std());

@@ -1,4 +1,5 @@
-//! Evaluation of certificate requests. Pure: from caller, request and cluster to the change of a node.
+//! Evaluation of certificate requests. Pure: from caller, request and cluster to the change of a
+//! node.
 
 use bytes::Bytes;
 use skep_api::{Caller, CallerKind};
@@ -48,13 +49,14 @@ pub(super) enum CertificateRequest {
     First { role: NodeRole, availability: node_spec::Availability },
 }
 
-/// Verifies that the caller has the key that it wants a certificate for. That takes much longer than to look at a token.
+/// Verifies that the caller has the key that it wants a certificate for. That takes much longer
+/// than to look at a token.
 pub(super) fn verify_key(request: &IssueNodeCertificateRequest) -> Result<(), Refused> {
     Csr::from_pem(request.csr.clone()).public_key().map(drop).map_err(Refused::Csr)
 }
 
-/// Decides by the caller's proof: a certificate, or else a join token. The role in the request is obsolete and
-/// ignored.
+/// Decides by the caller's proof: a certificate, or else a join token. The role in the request is
+/// obsolete and ignored.
 pub(super) fn certificate_request(
     caller: &Caller,
     request: &IssueNodeCertificateRequest,
@@ -128,7 +130,8 @@ pub(super) fn is_settled(state: State) -> bool {
     matches!(state, State::Issued | State::Failed | State::Rotate)
 }
 
-/// Whether the node waits for a signature: a renewal, or a first request of a node that is accepted.
+/// Whether the node waits for a signature: a renewal, or a first request of a node that is
+/// accepted.
 pub(super) fn needs_signature(node: &Node) -> bool {
     let accepted =
         || node.spec.as_ref().is_some_and(|s| s.membership() == node_spec::Membership::Accepted);

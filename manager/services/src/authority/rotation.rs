@@ -1,5 +1,5 @@
-//! The root rotation loop: asks nodes with an old certificate to renew it, and ends the rotation when none is left. A
-//! node that is down delays it until it comes back or is removed.
+//! The root rotation loop: asks nodes with an old certificate to renew it, and ends the rotation
+//! when none is left. A node that is down delays it until it comes back or is removed.
 
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ use skep_store::{Commit, Event, Kind, Selector, Store, StoreError, Tables, Updat
 
 use super::{request::state, signers::with_source};
 
-/// Between two rounds. With the size of a round it sets how fast certificates are asked for: ten a second.
+/// Between two rounds. With the size of a round it sets how fast certificates are asked for: ten a
+/// second.
 const ROUND_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The next step of a rotation.

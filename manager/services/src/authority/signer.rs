@@ -1,7 +1,7 @@
 //! The signing loop: answers the certificate requests in node objects.
 //!
-//! It processes new requests, and retries those that could not be signed every ten seconds. Results are written in
-//! batches, and only if the request is still the same.
+//! It processes new requests, and retries those that could not be signed every ten seconds. Results
+//! are written in batches, and only if the request is still the same.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

@@ -109,7 +109,8 @@ impl Signers {
     }
 }
 
-/// The external CAs that sign for the wanted root; those that name no root sign for the current one.
+/// The external CAs that sign for the wanted root; those that name no root sign for the current
+/// one.
 fn urls_for(
     config: &CaConfig,
     certificate_request: &[u8],

@@ -260,7 +260,8 @@ async fn a_wrong_token_leaves_nothing_behind() {
     assert!(bench.issue(anonymous(), &worker, &csr).await.is_err());
 }
 
-/// Anybody who reaches the port may ask all the time, and the cluster's writes do not wait for that.
+/// Anybody who reaches the port may ask all the time, and the cluster's writes do not wait for
+/// that.
 #[tokio::test]
 async fn a_wrong_token_takes_no_turn_at_the_store() {
     let bench = Bench::new().await;

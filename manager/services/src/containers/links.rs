@@ -27,7 +27,8 @@ use tokio::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{Request, Response, Status, Streaming};
 
-/// Open calls of this manager to one node. Each holds a place in the queue of commands, for its end.
+/// Open calls of this manager to one node. Each holds a place in the queue of commands, for its
+/// end.
 const CALLS_MAX: usize = 1_024;
 /// How long a node may take to answer a command; that includes a new connection.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);

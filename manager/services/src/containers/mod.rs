@@ -1,4 +1,5 @@
-//! Calls to the containers of tasks: exec, copies, forwarded ports, and the requests of Docker's clients.
+//! Calls to the containers of tasks: exec, copies, forwarded ports, and the requests of Docker's
+//! clients.
 //!
 //! ```text
 //!   client ── Containers ──▶ manager ◀── Link ──── skepd ──▶ engine
@@ -6,8 +7,9 @@
 //!                               └────── Answer ──────┘
 //! ```
 //!
-//! A node keeps a link to every manager (`links`). For a client's call (`service`), the manager sends a command over the link, and
-//! the node opens a stream for its frames. `skep-engine` has that side. Neither the leader nor another manager takes part.
+//! A node keeps a link to every manager (`links`). For a client's call (`service`), the manager
+//! sends a command over the link, and the node opens a stream for its frames. `skep-engine` has
+//! that side. Neither the leader nor another manager takes part.
 
 mod links;
 mod service;

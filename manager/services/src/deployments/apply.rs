@@ -1,4 +1,5 @@
-//! Makes the writes of deployments, many in a transaction, with the functions of the Control service.
+//! Makes the writes of deployments, many in a transaction, with the functions of the Control
+//! service.
 
 use std::sync::Arc;
 
@@ -19,10 +20,12 @@ use skep_store::{BATCH_CHANGES_MAX, PROPOSAL_BYTES_MAX, StoreError, Tables, Tx};
 use super::Deployer;
 use skep_control::control::{errors::ControlError, network, payload, service, validate, wanted};
 
-/// Room in a transaction for what a write adds to the bytes that it names: IDs, times, ports and an extension.
+/// Room in a transaction for what a write adds to the bytes that it names: IDs, times, ports and an
+/// extension.
 const OVERHEAD_BYTES: usize = 64 << 10;
 
-/// The changes of one write: a service, a revision that it adds and one that it removes, a canary, and their extensions.
+/// The changes of one write: a service, a revision that it adds and one that it removes, a canary,
+/// and their extensions.
 const WRITE_CHANGES_MAX: usize = 8;
 
 /// For whom writes are made; by default for the manager itself.
@@ -59,7 +62,8 @@ pub(super) struct Failed<'w> {
 }
 
 impl Failed<'_> {
-    /// Whether the write was based on a state that has changed since, or the leadership was in doubt.
+    /// Whether the write was based on a state that has changed since, or the leadership was in
+    /// doubt.
     pub fn is_transient(&self) -> bool {
         match &self.error {
             ControlError::Refused(why) => *why != skep_store::Refusal::TooLarge,
@@ -79,7 +83,8 @@ impl Deployer {
     ) -> Result<(), Failed<'w>> {
         let mut rng = self.fork_rng();
         while let Some(first) = writes.first() {
-            // An aborted transaction would make the allocator rebuild its cache, so a failure is its result.
+            // An aborted transaction would make the allocator rebuild its cache, so a failure is
+            // its result.
             let made = self
                 .store
                 .update(|tx| Ok::<_, ControlError>(apply_some(tx, writes, writer, &mut rng)))
@@ -195,8 +200,8 @@ fn apply_one(
     Ok(())
 }
 
-/// The service to update. Control loops change its status all the time; only a new spec, or a new run of a job without a
-/// schedule, makes the update fail as a conflict.
+/// The service to update. Control loops change its status all the time; only a new spec, or a new
+/// run of a job without a schedule, makes the update fail as a conflict.
 fn unchanged(tables: &Tables, seen: &Service) -> Result<Service, ControlError> {
     let mut current = Service::clone(wanted(tables, &seen.id)?);
     if current.spec_version != seen.spec_version

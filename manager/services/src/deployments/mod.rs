@@ -1,7 +1,8 @@
-//! Deployments of stacks on the leader. The crate `skep-deployer` decides; this module connects it to the store.
+//! Deployments of stacks on the leader. The crate `skep-deployer` decides; this module connects it
+//! to the store.
 //!
-//! `service` takes requests, `validate` checks a whole plan by the rules of the Control service, `run` is the control loop, and
-//! `apply` makes the writes.
+//! `service` takes requests, `validate` checks a whole plan by the rules of the Control service,
+//! `run` is the control loop, and `apply` makes the writes.
 
 mod apply;
 mod run;
@@ -30,8 +31,8 @@ pub struct Deployer {
     clock: Clock,
     /// For IDs and salts.
     rng: Arc<Mutex<StdRng>>,
-    /// Held from reading a stack until the writes that follow from it are made. Otherwise the end of one deployment could remove
-    /// a secret that the plan of the next one counts on.
+    /// Held from reading a stack until the writes that follow from it are made. Otherwise the end
+    /// of one deployment could remove a secret that the plan of the next one counts on.
     writing: Arc<tokio::sync::Mutex<()>>,
 }
 

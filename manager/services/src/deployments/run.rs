@@ -16,9 +16,11 @@ use tracing::{debug, info, warn};
 
 use super::{Deployer, apply::Writer, with_swarm};
 
-/// How often running deployments look at their services. It is cheaper than following each change of a task.
+/// How often running deployments look at their services. It is cheaper than following each change
+/// of a task.
 const STEP_INTERVAL: Duration = Duration::from_millis(25);
-/// The loop rests this many times as long as its decisions took, so that a very large stack leaves time for its tasks.
+/// The loop rests this many times as long as its decisions took, so that a very large stack leaves
+/// time for its tasks.
 const REST_FACTOR: u32 = 4;
 
 /// The delay after a refused write, in case the outcome of the deployment is refused too.
@@ -45,7 +47,8 @@ impl Deployer {
         }
     }
 
-    /// Migrates the deployments of older command lines, and removes what earlier leaders have left. Returns all stacks.
+    /// Migrates the deployments of older command lines, and removes what earlier leaders have left.
+    /// Returns all stacks.
     async fn migrate_all(&self) -> BTreeSet<String> {
         let _lock = self.writing.lock().await;
         let view = self.store.view();
@@ -99,7 +102,8 @@ impl Deployer {
         }
     }
 
-    /// Makes one step, and adds to the time that the loop must `rest`. Returns whether the stack has more to do.
+    /// Makes one step, and adds to the time that the loop must `rest`. Returns whether the stack
+    /// has more to do.
     async fn step(&self, stack: &str, controller: &mut Controller, rest: &mut Duration) -> bool {
         let _lock = self.writing.lock().await;
         let now = Now { instant: Instant::now(), time: self.now() };
@@ -129,7 +133,8 @@ impl Deployer {
     }
 }
 
-/// Adds controllers for the stacks that a commit concerns, and logs the deployments that it starts or ends.
+/// Adds controllers for the stacks that a commit concerns, and logs the deployments that it starts
+/// or ends.
 fn notice(commit: &Commit, controllers: &mut Controllers) {
     for event in &commit.events {
         let stack = match event {

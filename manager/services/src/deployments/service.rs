@@ -25,7 +25,8 @@ use skep_control::{
 
 /// The largest request: the content of a stack, and as much for its secrets and configs.
 pub const REQUEST_BYTES_MAX: usize = 2 * CONTENT_BYTES_MAX;
-/// How long a client waits for a change before it asks again. So it notices a leader that does not run deployments.
+/// How long a client waits for a change before it asks again. So it notices a leader that does not
+/// run deployments.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The service. Cheap to clone.
@@ -41,7 +42,8 @@ impl DeploymentsService {
         DeploymentsService { deployer, group }
     }
 
-    /// The gateway passes a call to a follower's own service if the leader does not know the method.
+    /// The gateway passes a call to a follower's own service if the leader does not know the
+    /// method.
     fn check_leader<T>(&self, request: &Request<T>) -> Result<(), Status> {
         if self.deployer.store.leads() {
             return Ok(());
@@ -184,7 +186,8 @@ impl Deployments for DeploymentsService {
     }
 }
 
-/// Joins the parts of a request. The stream also ends when a client is killed, so the last part is an empty one.
+/// Joins the parts of a request. The stream also ends when a client is killed, so the last part is
+/// an empty one.
 async fn receive(mut parts: Streaming<DeploymentRequestPart>) -> Result<DeploymentRequest, Status> {
     let mut encoded = Zeroizing::new(Vec::new());
     while let Some(DeploymentRequestPart { data }) = parts.message().await? {

@@ -1,4 +1,5 @@
-//! Checks everything that a plan creates or updates by the rules of the Control service, before anything is written.
+//! Checks everything that a plan creates or updates by the rules of the Control service, before
+//! anything is written.
 
 use std::collections::HashMap;
 
@@ -34,7 +35,8 @@ pub(super) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
     Ok(())
 }
 
-/// Checks the services that a plan creates or changes by the policy of the stack. The transactions that write them do so again.
+/// Checks the services that a plan creates or changes by the policy of the stack. The transactions
+/// that write them do so again.
 pub(super) fn allowed(tables: &Tables, stack: &str, plan: &Plan) -> Result<(), ControlError> {
     let mut specs = Vec::new();
     let credentials: HashMap<u32, &String> = (plan.credentials.iter())
@@ -65,7 +67,8 @@ fn new_payload(payload: &Payload) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// `existing` is the spec without its references to objects that the plan creates. The plan has checked the ports.
+/// `existing` is the spec without its references to objects that the plan creates. The plan has
+/// checked the ports.
 fn service_spec(
     tables: &Tables,
     whole: ServiceSpec,

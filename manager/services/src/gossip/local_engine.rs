@@ -29,8 +29,8 @@ pub fn engine<'a>(
     nodes.filter(|node| !is_ours(node.description.as_ref())).find(is_here)
 }
 
-/// The node's address. A stock manager may report `0.0.0.0` or a loopback address for its own machine; then the
-/// address in the raft group counts.
+/// The node's address. A stock manager may report `0.0.0.0` or a loopback address for its own
+/// machine; then the address in the raft group counts.
 fn addr(node: &Node, members: &[MemberState]) -> Option<IpAddr> {
     let told = node.status.as_ref().and_then(|status| status.addr.parse::<IpAddr>().ok());
     let told = told.map(|addr| addr.to_canonical()).filter(|addr| !addr.is_unspecified());

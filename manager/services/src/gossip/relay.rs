@@ -1,10 +1,11 @@
 //! Relays engines that join the gossip.
 //!
-//! An engine joins with one exchange over one TCP connection, in which it learns the addresses of all members. A
-//! manager forwards that connection to an engine. The content is opaque, and encrypted with the cluster's keys.
+//! An engine joins with one exchange over one TCP connection, in which it learns the addresses of
+//! all members. A manager forwards that connection to an engine. The content is opaque, and
+//! encrypted with the cluster's keys.
 //!
-//! An engine that finds no manager among the members joins again every minute, so an early or interrupted engine is
-//! soon connected.
+//! An engine that finds no manager among the members joins again every minute, so an early or
+//! interrupted engine is soon connected.
 
 use std::{
     collections::BinaryHeap,
@@ -27,16 +28,18 @@ use tracing::debug;
 
 use super::GOSSIP_PORT;
 
-/// Preferred targets: the oldest engines, in random order. Each of them is relayed to one of the others, so all
-/// engines are in one gossip group, and the load is shared.
+/// Preferred targets: the oldest engines, in random order. Each of them is relayed to one of the
+/// others, so all engines are in one gossip group, and the load is shared.
 const ANCHORS: usize = 3;
-/// Engines that are tried for one connection, preferred ones first. Some may be down, and some nodes run no engine.
+/// Engines that are tried for one connection, preferred ones first. Some may be down, and some
+/// nodes run no engine.
 const TRIES: usize = 8;
 /// The engines are near.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 /// Timeout for an exchange: up to a few megabytes in a large swarm.
 const EXCHANGE_LIMIT: Duration = Duration::from_secs(30);
-/// Newcomers at once; the others wait. They come a few a second, as each of 1,000 engines does so every minute.
+/// Newcomers at once; the others wait. They come a few a second, as each of 1,000 engines does so
+/// every minute.
 const EXCHANGES_MAX: usize = 64;
 /// Pause after a failed accept, for example without free file descriptors.
 const ACCEPT_DELAY: Duration = Duration::from_millis(100);
@@ -85,8 +88,8 @@ async fn connect_to_member(mut newcomer: Stream, hosts: Vec<IpAddr>) {
     }
 }
 
-/// The target engines in the order in which they are tried: ready workers, the preferred ones first, then the oldest.
-/// Managers are left out, because the new engine dials them itself.
+/// The target engines in the order in which they are tried: ready workers, the preferred ones
+/// first, then the oldest. Managers are left out, because the new engine dials them itself.
 fn hosts<'a>(nodes: impl Iterator<Item = &'a Node>, newcomer: IpAddr) -> Vec<IpAddr> {
     // The oldest of all by way of a heap of a few.
     let mut oldest = BinaryHeap::with_capacity(TRIES + 1);

@@ -5,15 +5,17 @@
 //!          ◀── messages ─────── bounded queue ◀── PublishLogs ──────────
 //! ```
 //!
-//! Everything lives on the leader and ends with its leadership. What is decided is decided in pure modules: `selection`
-//! (which tasks are meant, and who may speak of them) and `sources` (who is waited for, for how long, and what is missing
-//! in the end). `term` holds the open subscriptions and listeners, `service` speaks to clients and nodes.
+//! Everything lives on the leader and ends with its leadership. What is decided is decided in pure
+//! modules: `selection` (which tasks are meant, and who may speak of them) and `sources` (who is
+//! waited for, for how long, and what is missing in the end). `term` holds the open subscriptions
+//! and listeners, `service` speaks to clients and nodes.
 //!
-//! A client that does not follow is told what is missing when everything else was sent. One that follows is told in the
-//! middle of its stream (`notice`), once when a node goes and once when it is back.
+//! A client that does not follow is told what is missing when everything else was sent. One that
+//! follows is told in the middle of its stream (`notice`), once when a node goes and once when it
+//! is back.
 //!
-//! A client that reads slowly slows the nodes down: each subscription holds a bounded number of bytes, and beyond it
-//! nothing more is read from the nodes.
+//! A client that reads slowly slows the nodes down: each subscription holds a bounded number of
+//! bytes, and beyond it nothing more is read from the nodes.
 
 mod notice;
 mod selection;
@@ -36,8 +38,8 @@ use self::term::Term;
 /// How long a call waits for the broker of a leader that has just been elected.
 const LEADER_START_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The services Logs and LogBroker. Cheap to clone; clones are one broker. Expects the [`skep_api::Caller`] of each
-/// request in its extensions.
+/// The services Logs and LogBroker. Cheap to clone; clones are one broker. Expects the
+/// [`skep_api::Caller`] of each request in its extensions.
 #[derive(Clone)]
 pub struct LogBroker {
     store: Store,
@@ -64,8 +66,8 @@ impl LogBroker {
     }
 }
 
-/// Serves logs while this manager leads. Start it after the election, one instance at a time. Never returns. When it
-/// is dropped, all streams end with an error.
+/// Serves logs while this manager leads. Start it after the election, one instance at a time. Never
+/// returns. When it is dropped, all streams end with an error.
 pub async fn run(broker: LogBroker, rng: StdRng) {
     let term = Term::begin(broker.store.clone(), broker.clock.clone(), rng);
     let serving = Serving { broker, term };

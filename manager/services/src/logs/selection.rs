@@ -11,8 +11,8 @@ use tonic::Status;
 
 use super::sources::Presence;
 
-/// Maximum number of services, nodes and tasks in a selector: more than anybody types, and few enough to check at
-/// every change of a task.
+/// Maximum number of services, nodes and tasks in a selector: more than anybody types, and few
+/// enough to check at every change of a task.
 pub const SELECTOR_IDS_MAX: usize = 1_000;
 
 /// A selector with ids that can be ids.
@@ -105,8 +105,9 @@ impl Selection {
         meant.map(|task| &**task).min_by_key(|task| (task.desired_state, task.id.as_str()))
     }
 
-    /// Whether the node may publish a message with this context. The message must belong to a selected task of that
-    /// node. For a deleted task the node's context is trusted, but must match the selection.
+    /// Whether the node may publish a message with this context. The message must belong to a
+    /// selected task of that node. For a deleted task the node's context is trusted, but must match
+    /// the selection.
     pub fn admits(
         &self,
         tables: &Tables,

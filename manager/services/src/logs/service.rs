@@ -25,8 +25,8 @@ use super::{
 /// Size after which a message is sent although more is queued; far below the clients' limit.
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
 
-/// How long a reset may arrive after the apparent end of a node's stream, also through another manager. Both look
-/// like a normal end, and an incomplete log must not count as complete.
+/// How long a reset may arrive after the apparent end of a node's stream, also through another
+/// manager. Both look like a normal end, and an incomplete log must not count as complete.
 const RESET_WAIT: Duration = Duration::from_millis(200);
 
 type Stream<T> = BoxStream<'static, Result<T, Status>>;
@@ -212,7 +212,8 @@ pub(super) async fn publish(
                 return Err(status);
             }
             None => {
-                // Old engines end without saying so. A stream that was reset looks the same, and is dropped here.
+                // Old engines end without saying so. A stream that was reset looks the same, and is
+                // dropped here.
                 sleep(RESET_WAIT).await;
                 if let Some(source) = source {
                     source.done();

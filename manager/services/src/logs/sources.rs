@@ -1,5 +1,5 @@
-//! The nodes that publish a subscription's logs, their progress, and what is missing at the end. Pure: the time is a
-//! parameter.
+//! The nodes that publish a subscription's logs, their progress, and what is missing at the end.
+//! Pure: the time is a parameter.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,11 +8,11 @@ use std::{
 
 use skep_proto::ids::{Id, NodeId, TaskId};
 
-/// How long a node that is up may take to listen for subscriptions: after a change of leader it comes back within
-/// seconds.
+/// How long a node that is up may take to listen for subscriptions: after a change of leader it
+/// comes back within seconds.
 pub const LISTEN_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long a node may take to start publishing after an announcement. It answers at once, even without any logs; the
-/// loss of a node is noticed later.
+/// How long a node may take to start publishing after an announcement. It answers at once, even
+/// without any logs; the loss of a node is noticed later.
 pub const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The start of SwarmKit's warning.
@@ -35,8 +35,8 @@ pub enum Presence {
 enum Source {
     /// Not listening yet; given up at this time.
     Awaited { until: Duration },
-    /// Announced to the node. Given up at this time, if there is one: with `follow`, a node without logs stays
-    /// silent.
+    /// Announced to the node. Given up at this time, if there is one: with `follow`, a node without
+    /// logs stays silent.
     Announced { until: Option<Duration> },
     /// It publishes.
     Publishing,
@@ -185,7 +185,8 @@ impl Sources {
         (!reasons.is_empty()).then(|| format!("{INCOMPLETE}{}", reasons.join(", ")))
     }
 
-    /// Records a repeated announcement with a new id. Returns the id of the last one, unless that was the first.
+    /// Records a repeated announcement with a new id. Returns the id of the last one, unless that
+    /// was the first.
     pub fn reannounce(&mut self, node: NodeId, id: Id) -> Option<Id> {
         self.reannounced.insert(node, id)
     }
@@ -200,7 +201,8 @@ impl Sources {
         self.reannounced.values()
     }
 
-    /// New notices for a following client about nodes that are missing or back. Other clients are told at the end.
+    /// New notices for a following client about nodes that are missing or back. Other clients are
+    /// told at the end.
     pub fn notices(&mut self) -> Vec<(NodeId, String)> {
         if !self.follow {
             return Vec::new();

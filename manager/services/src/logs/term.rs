@@ -30,8 +30,8 @@ use super::{
     sources::{Announcement, Presence, Sources},
 };
 
-/// Clients that may read logs at once: each holds up to [`QUEUED_BYTES_MAX`] and costs every node with tasks of it a
-/// stream.
+/// Clients that may read logs at once: each holds up to [`QUEUED_BYTES_MAX`] and costs every node
+/// with tasks of it a stream.
 pub const SUBSCRIPTIONS_MAX: usize = 1_000;
 /// Bytes of messages that wait for one client. Beyond it nothing is read from the nodes.
 pub const QUEUED_BYTES_MAX: usize = 1 << 20;
@@ -138,7 +138,8 @@ impl Listener {
         self.wake.notify_one();
     }
 
-    /// The next message; `None` if another stream of the node took over, or the node was removed. Safe to drop.
+    /// The next message; `None` if another stream of the node took over, or the node was removed.
+    /// Safe to drop.
     pub async fn next(&self) -> Option<SubscriptionMessage> {
         loop {
             {
@@ -162,7 +163,8 @@ struct Registry {
     /// Ids of repeated announcements, with the subscription's own id.
     given: HashMap<Id, Id>,
     listened: u64,
-    /// Following subscriptions by service and task, so that a change of a task costs only those that it concerns.
+    /// Following subscriptions by service and task, so that a change of a task costs only those
+    /// that it concerns.
     by_service: HashMap<ServiceId, BTreeSet<Id>>,
     by_task: HashMap<TaskId, BTreeSet<Id>>,
 }
@@ -315,8 +317,9 @@ impl Term {
             match subscription.sources(|sources| sources.listening(&node, now)) {
                 Some(Announcement::First) => listener.push(subscription.opening.clone()),
                 Some(Announcement::Again) => {
-                    // With a new id. Engines skip a subscription that they consider open, even if its stream is gone,
-                    // and confuse the old and the new one if it is closed and reopened at once.
+                    // With a new id. Engines skip a subscription that they consider open, even if
+                    // its stream is gone, and confuse the old and the new one if it is closed and
+                    // reopened at once.
                     let id = Id::random(&mut *self.rng.lock());
                     let before = subscription.with_sources(|sources| sources.reannounce(node, id));
                     given.extend([(id, subscription.id)]);

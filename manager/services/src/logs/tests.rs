@@ -350,7 +350,8 @@ async fn who_follows_gets_tasks_that_come_later_and_never_an_end() {
     let from_b = running.publish("b");
     say(&from_b, &id, "moved").await;
     assert_eq!(line(&mut client).await, "moved");
-    // A node that lost its connection is told again when it is back: its engine may believe that it publishes.
+    // A node that lost its connection is told again when it is back: its engine may believe that it
+    // publishes.
     drop(b);
     let lost = client.next().await.unwrap().unwrap().messages.remove(0);
     assert!(log_notice::is_notice(&lost), "{lost:?}");

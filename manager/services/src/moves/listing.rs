@@ -91,7 +91,8 @@ fn drain(tables: &Tables, node: &Node) -> NodeDrain {
     }
 }
 
-/// Tasks that nothing else keeps may find no other node. Asked only when there are any: it reads every task.
+/// Tasks that nothing else keeps may find no other node. Asked only when there are any: it reads
+/// every task.
 fn name_missing_nodes(tables: &Tables, moves: &mut [TaskMove], now: SystemTime) {
     let mut state = None;
     let mut known: BTreeMap<GroupKey, String> = BTreeMap::new();

@@ -32,7 +32,8 @@ use skep_control::{
     query::QueryPool,
 };
 
-/// Concurrent queries. Each reads every task on a blocking thread; more would only compete with the scheduler.
+/// Concurrent queries. Each reads every task on a blocking thread; more would only compete with the
+/// scheduler.
 const QUERIES_MAX: usize = 2;
 /// Nodes and services that one request may name.
 const IDS_MAX: usize = 10_000;
@@ -199,7 +200,8 @@ fn has_data_to_leave(service: &Service) -> bool {
     !is_global(service) && !is_job(service) && needs_local_data(service)
 }
 
-/// The services that were left alone: those of `asked` that are being updated, and those `with_data`.
+/// The services that were left alone: those of `asked` that are being updated, and those
+/// `with_data`.
 fn notes(tables: &Tables, asked: &[ServiceId], with_data: &[ServiceId]) -> Vec<String> {
     let note = |ids: &[ServiceId], applies: &dyn Fn(&Service) -> bool, reason: &str| {
         let services = ids

@@ -23,7 +23,8 @@ use tonic::{Request, Response, Status};
 use super::usage::usage;
 use skep_control::{control::errors::ControlError, query::QueryPool};
 
-/// Concurrent queries. Each reads every task on a blocking thread; more would only compete with the allocator.
+/// Concurrent queries. Each reads every task on a blocking thread; more would only compete with the
+/// allocator.
 const QUERIES_MAX: usize = 2;
 /// Networks that one request may name, as in each filter of a list.
 const NETWORKS_ASKED_MAX: usize = 1_000;
@@ -81,7 +82,8 @@ impl Networks for NetworksService {
     }
 }
 
-/// The networks that are nearly full, and the nodes that wait for an address. Only the leader's allocator knows any.
+/// The networks that are nearly full, and the nodes that wait for an address. Only the leader's
+/// allocator knows any.
 pub fn shortages(allocator: &AllocatorStatus, tables: &Tables) -> NetworkShortagesResponse {
     let networks = allocator.networks(tables);
     let full = networks.iter().filter(|network| network.is_nearly_full()).take(WARNINGS_MAX);

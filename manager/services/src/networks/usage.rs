@@ -68,7 +68,8 @@ fn state(allocations: &mut AllocationView, network: &Network) -> (Vec<SubnetUsag
     }
 }
 
-/// The VXLAN id of each subnet, 0 for one without. Networks have one for each subnet, or for each subnet of IPv4.
+/// The VXLAN id of each subnet, 0 for one without. Networks have one for each subnet, or for each
+/// subnet of IPv4.
 fn vxlan_ids(network: &Network, subnets: &[ipam::SubnetUsage]) -> Vec<u32> {
     let options = network.driver_state.as_ref().map(|driver| &driver.options);
     let listed =

@@ -53,7 +53,8 @@ pub fn claim(tx: &mut Tx, daemon_id: &str, request: &PairRequest) -> Result<(), 
     Ok(affected.iter().try_for_each(|id| labels::update_pair(tx, id))?)
 }
 
-/// Ends the daemon's pair once the engine is down. Before that, tasks on the engine may depend on its role.
+/// Ends the daemon's pair once the engine is down. Before that, tasks on the engine may depend on
+/// its role.
 fn release(tx: &mut Tx, mut daemon: Node) -> Result<(), ControlError> {
     let is_down = |node: &&Node| node.status.as_ref().is_some_and(|s| s.state() == State::Down);
     let Some(engine) = partner(tx, &daemon).filter(is_down) else { return Ok(()) };
@@ -63,7 +64,8 @@ fn release(tx: &mut Tx, mut daemon: Node) -> Result<(), ControlError> {
     Ok(labels::update_pair(tx, &engine_id)?)
 }
 
-/// A worker needs proof. Otherwise it could claim another machine's engine, and be promoted in its place.
+/// A worker needs proof. Otherwise it could claim another machine's engine, and be promoted in its
+/// place.
 fn authorize(
     tables: &Tables,
     daemon: &Node,

@@ -1,8 +1,9 @@
-//! The leader's side of pairs: a `skepd` and the Docker Engine of its machine, which clients see as one node.
+//! The leader's side of pairs: a `skepd` and the Docker Engine of its machine, which clients see as
+//! one node.
 //!
-//! A daemon claims its engine with an rpc (`service`, `claim`). `labels` derives the other labels of
-//! [`skep_proto::pairing`] from the pairs and the roles, and `reconcile` keeps them and the form of role constraints up to
-//! date. The daemon's side is in `skep-engine`.
+//! A daemon claims its engine with an rpc (`service`, `claim`). `labels` derives the other labels
+//! of [`skep_proto::pairing`] from the pairs and the roles, and `reconcile` keeps them and the form
+//! of role constraints up to date. The daemon's side is in `skep-engine`.
 
 mod claim;
 mod labels;

@@ -1,7 +1,8 @@
 //! Keeps the labels of pairs and the form of role constraints up to date.
 //!
-//! The role manager runs this before it changes a role. The order of the writes is such that a manager that does not know
-//! pairs can become the leader after any of them without stopping a task.
+//! The role manager runs this before it changes a role. The order of the writes is such that a
+//! manager that does not know pairs can become the leader after any of them without stopping a
+//! task.
 
 use skep_objects::{node::ignores_pairs, task};
 use skep_proto::{

@@ -1,6 +1,8 @@
-//! Queries about scheduling: `explain` says why tasks wait, and `plan` where the tasks of a service would run.
+//! Queries about scheduling: `explain` says why tasks wait, and `plan` where the tasks of a service
+//! would run.
 //!
-//! Both are pure functions of the stored objects. They apply the rules of the scheduler and the orchestrator.
+//! Both are pure functions of the stored objects. They apply the rules of the scheduler and the
+//! orchestrator.
 
 mod explain;
 mod plan;

@@ -1,5 +1,5 @@
-//! Predicts where the tasks of a created or updated service would run. The orchestrator's rules say which tasks are
-//! created and stopped, the scheduler's where the new ones go. Nothing is written.
+//! Predicts where the tasks of a created or updated service would run. The orchestrator's rules say
+//! which tasks are created and stopped, the scheduler's where the new ones go. Nothing is written.
 
 use std::{collections::HashMap, sync::Arc, time::SystemTime};
 
@@ -109,7 +109,8 @@ fn steps(tables: &Tables, service: &Service) -> Vec<Step> {
     step.collect()
 }
 
-/// Schedules the new tasks: first the additional ones, then the replacements, as many at a time as the update would.
+/// Schedules the new tasks: first the additional ones, then the replacements, as many at a time as
+/// the update would.
 fn place(
     state: &mut SchedulerState,
     service: &Service,

@@ -1,5 +1,5 @@
-//! `skep.v1.Scheduling`: explains why tasks wait, and plans where tasks would run. Reads the store of an up-to-date
-//! manager and changes nothing.
+//! `skep.v1.Scheduling`: explains why tasks wait, and plans where tasks would run. Reads the store
+//! of an up-to-date manager and changes nothing.
 
 use std::sync::Arc;
 
@@ -24,7 +24,8 @@ use skep_control::{
     query::QueryPool,
 };
 
-/// Concurrent queries. Each reads every task on a blocking thread; more would only compete with the scheduler.
+/// Concurrent queries. Each reads every task on a blocking thread; more would only compete with the
+/// scheduler.
 const QUERIES_MAX: usize = 2;
 
 /// Tasks in one plan: more than any cluster runs today.

@@ -24,8 +24,8 @@ impl CaChange for NoCa {
     }
 }
 
-/// `service ls`, `service ps` and `service explain` agree on which tasks are of the present run of a job, whatever a cluster
-/// holds that others have made.
+/// `service ls`, `service ps` and `service explain` agree on which tasks are of the present run of
+/// a job, whatever a cluster holds that others have made.
 #[tokio::test]
 async fn every_command_shows_the_tasks_of_the_same_run() {
     let store = Store::new(Arc::new(SystemTime::now), StdRng::seed_from_u64(1));

@@ -1,4 +1,5 @@
-//! Metrics of what services use, and of the autoscaler. A service has a series only where it applies.
+//! Metrics of what services use, and of the autoscaler. A service has a series only where it
+//! applies.
 
 use std::sync::atomic::AtomicU64;
 

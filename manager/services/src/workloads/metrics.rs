@@ -1,4 +1,5 @@
-//! Metrics of sticky slots, leaving tasks, canaries, revisions and scheduled jobs. A service has a series only where it applies.
+//! Metrics of sticky slots, leaving tasks, canaries, revisions and scheduled jobs. A service has a
+//! series only where it applies.
 
 use prometheus_client::{
     encoding::EncodeLabelSet,

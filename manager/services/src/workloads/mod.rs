@@ -1,4 +1,5 @@
-//! Sticky slots, canaries, revisions and scheduled jobs, as operators see them. The orchestrator and `skep-cron` have the rules.
+//! Sticky slots, canaries, revisions and scheduled jobs, as operators see them. The orchestrator
+//! and `skep-cron` have the rules.
 
 mod metrics;
 pub mod notes;

@@ -1,4 +1,5 @@
-//! Sentences about sticky slots, leaving tasks, canaries, revisions, schedules and autoscaling, for explanations and dry runs.
+//! Sentences about sticky slots, leaving tasks, canaries, revisions, schedules and autoscaling, for
+//! explanations and dry runs.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -1,4 +1,5 @@
-//! `docker` commands print the same with a stock manager and with Skep, which is paired with a stock engine.
+//! `docker` commands print the same with a stock manager and with Skep, which is paired with a
+//! stock engine.
 
 pub mod blank;
 mod no_quorum;
@@ -153,8 +154,8 @@ pub fn only_in_one([stock, ours]: &[Vec<String>; 2]) -> [Vec<String>; 2] {
     [only_in(stock, ours, |s, o| says(o, s)), only_in(ours, stock, says)]
 }
 
-/// Whether our line says what the stock one does. Clients match on how errors begin, so that ours may go on and say what to
-/// do.
+/// Whether our line says what the stock one does. Clients match on how errors begin, so that ours
+/// may go on and say what to do.
 fn says(ours: &str, stock: &str) -> bool {
     ours == stock
         || stock.contains(ERROR)

@@ -14,7 +14,8 @@ use super::side::Side;
 /// A request that waits for a leader takes at least this long.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Commands with a part of their output. They include the requests of `docker compose up` and `down`.
+/// Commands with a part of their output. They include the requests of `docker compose up` and
+/// `down`.
 const COMMANDS: [(&str, &str); 9] = [
     ("docker network ls --filter driver=overlay", "spare"),
     ("docker info --format '{{.Swarm.Managers}} {{.Swarm.Error}}'", "2 rpc error"),

@@ -23,7 +23,8 @@ pub struct Command {
     pub ours: Vec<String>,
 }
 
-/// Reads the commands, and the lines right below each: the reason of a difference, and the lines that differ.
+/// Reads the commands, and the lines right below each: the reason of a difference, and the lines
+/// that differ.
 pub fn parse(text: &str) -> Vec<Command> {
     let mut commands: Vec<Command> = Vec::new();
     let mut is_below = false;

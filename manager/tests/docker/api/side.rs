@@ -24,7 +24,8 @@ pub struct Side {
 }
 
 impl Side {
-    /// `socket` is that of the manager's Docker API; `image` is the id of the image that the worker has.
+    /// `socket` is that of the manager's Docker API; `image` is the id of the image that the worker
+    /// has.
     pub fn new(socket: &Path, manager: &str, addr: &str, worker: &DockerHost, image: &str) -> Side {
         let unix = |path: &Path| format!("unix://{}", path.display());
         let dir = TempDir::new().unwrap();
@@ -58,7 +59,8 @@ impl Side {
         }
     }
 
-    /// Runs a line in a shell, with this `docker`. Gives the exit code and what was printed, in lines.
+    /// Runs a line in a shell, with this `docker`. Gives the exit code and what was printed, in
+    /// lines.
     pub fn run(&self, docker: &Path, line: &str) -> Vec<String> {
         let mut path: Vec<PathBuf> = docker.parent().map(Path::to_owned).into_iter().collect();
         path.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()));
@@ -70,7 +72,8 @@ impl Side {
             .current_dir(self.dir.path())
             .stdin(Stdio::null());
         let mut output = command.output().unwrap();
-        // The manager changed the object between the client's reading and writing it. Users run the command again.
+        // The manager changed the object between the client's reading and writing it. Users run the
+        // command again.
         while String::from_utf8_lossy(&output.stderr).contains("update out of sequence") {
             output = command.output().unwrap();
         }

@@ -1,4 +1,5 @@
-//! One request and its answer, as bytes on a connection of their own: a client library would mend what is wrong.
+//! One request and its answer, as bytes on a connection of their own: a client library would mend
+//! what is wrong.
 
 use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},
@@ -31,8 +32,8 @@ impl Side {
         Side { socket: socket.to_owned(), names, addr }
     }
 
-    /// Sends a line such as `POST /services/create (Content-Type: text/plain) {}`: a method, a path, headers in brackets, and a
-    /// body. Gives the status and the body, in lines.
+    /// Sends a line such as `POST /services/create (Content-Type: text/plain) {}`: a method, a
+    /// path, headers in brackets, and a body. Gives the status and the body, in lines.
     pub fn ask(&self, line: &str) -> Vec<String> {
         let (method, rest) = line.split_once(' ').unwrap();
         let (path, mut rest) = rest.split_once(' ').unwrap_or((rest, ""));

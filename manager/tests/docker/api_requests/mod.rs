@@ -1,4 +1,5 @@
-//! Requests to Docker's API, also wrong ones, get the same answer from a stock manager and from Skep.
+//! Requests to Docker's API, also wrong ones, get the same answer from a stock manager and from
+//! Skep.
 
 mod exchange;
 mod kinds;

@@ -1,4 +1,5 @@
-//! A bad canary stays within its share while leaders are killed and old tasks crash, until a real Prometheus aborts it.
+//! A bad canary stays within its share while leaders are killed and old tasks crash, until a real
+//! Prometheus aborts it.
 
 use std::collections::BTreeSet;
 

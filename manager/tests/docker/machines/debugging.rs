@@ -1,4 +1,5 @@
-//! exec, cp and port-forward through a follower to a task on a worker, with `skep` and with Docker's client.
+//! exec, cp and port-forward through a follower to a task on a worker, with `skep` and with
+//! Docker's client.
 
 use super::{
     machine::{IMAGE, Machine},

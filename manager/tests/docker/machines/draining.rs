@@ -1,4 +1,5 @@
-//! Traefik under constant load, through updates, a drain and a scale-down: with Skep's drain delay, and with stock Docker.
+//! Traefik under constant load, through updates, a drain and a scale-down: with Skep's drain delay,
+//! and with stock Docker.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -17,7 +18,8 @@ use crate::docker::support::Load;
 
 const UPDATES: usize = 10;
 
-/// Traefik's default is 15 s. An engine takes about 3 s to stop a container, which would hide a shorter interval.
+/// Traefik's default is 15 s. An engine takes about 3 s to stop a container, which would hide a
+/// shorter interval.
 const POLL_INTERVAL: &str = "refreshseconds=5";
 
 /// Longer than the poll interval. The rest is for a busy machine.
@@ -37,7 +39,8 @@ impl Drop for StopOnDrop<'_> {
     }
 }
 
-/// Repeats a command if a manager has written its object meanwhile: Docker's client returns before the last update has ended.
+/// Repeats a command if a manager has written its object meanwhile: Docker's client returns before
+/// the last update has ended.
 fn change(docker: Docker, manager: &Machine, arguments: &[&str]) {
     let changed = eventually("an update in sequence", || match docker(manager, arguments) {
         Err(error) if error.to_string().contains("out of sequence") => Err(error),

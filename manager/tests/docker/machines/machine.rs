@@ -39,7 +39,8 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Starts machines on one network, outside a swarm and without `skepd`. `None` if the test is skipped.
+    /// Starts machines on one network, outside a swarm and without `skepd`. `None` if the test is
+    /// skipped.
     pub async fn start(count: u8) -> Option<Vec<Machine>> {
         Machine::start_for(Load::Works, count).await
     }
@@ -134,7 +135,8 @@ impl Machine {
         self.wait_until_engine_joined();
     }
 
-    /// Joins `skepd` as a `manager` or `worker` to the one on `manager`, and waits until the engine is in the swarm.
+    /// Joins `skepd` as a `manager` or `worker` to the one on `manager`, and waits until the engine
+    /// is in the swarm.
     pub fn join(&self, manager: &Machine, role: &str) {
         let printed = manager.docker(&["swarm", "join-token", role]).unwrap();
         let command = printed.split_whitespace().skip_while(|word| *word != "docker").skip(1);

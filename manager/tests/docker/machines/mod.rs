@@ -1,4 +1,5 @@
-//! Machines as users have them: a Docker Engine and a paired `skepd`, both with their default paths.
+//! Machines as users have them: a Docker Engine and a paired `skepd`, both with their default
+//! paths.
 
 mod auto_engine;
 mod canary;

@@ -23,7 +23,8 @@ fn runs(machine: &Machine, services: &[&str]) -> Vec<String> {
     })
 }
 
-/// Waits until the swarm has exactly these machines, under the IDs of their engines, with these roles.
+/// Waits until the swarm has exactly these machines, under the IDs of their engines, with these
+/// roles.
 #[track_caller]
 fn lists(manager: &Machine, machines: &[(&Machine, &str)]) {
     let rows =
@@ -43,7 +44,8 @@ fn join_engine(machine: &Machine, manager: &Machine) {
     machine.engine_docker(&["swarm", "join", "--token", &token, &addr]).unwrap();
 }
 
-/// Makes `leader` lead, and waits until it has started a service on `machine`. By then it has checked all constraints.
+/// Makes `leader` lead, and waits until it has started a service on `machine`. By then it has
+/// checked all constraints.
 fn lead_and_schedule(leader: &Machine, machine: &Machine) {
     eventually("the transfer", || machine.skep(&["raft", "transfer", leader.host().name()]));
     eventually("the new leader", || machine.docker(&["service", "ls"]));
@@ -222,7 +224,8 @@ async fn a_restored_swarm_takes_new_managers_and_can_be_handed_to_its_engines() 
     let printed = first.skep(&["backup", "restore", "/var/lib/swarm.backup"]).unwrap();
     second.join(first, "manager");
 
-    // The first manager of a swarm has no stored certificate, which its blacklist entry must not show.
+    // The first manager of a swarm has no stored certificate, which its blacklist entry must not
+    // show.
     let (_, removal) = printed.lines().find_map(|line| line.split_once(": skep ")).unwrap();
     first.skep(&removal.split(' ').collect::<Vec<_>>()).unwrap();
     lists(first, &[(first, "manager"), (second, "manager")]);

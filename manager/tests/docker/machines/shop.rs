@@ -23,7 +23,8 @@ pub fn install(machines: Vec<Machine>) -> Option<Vec<Machine>> {
     Some(machines)
 }
 
-/// Labels a machine by the node ID in its `docker info`, deploys the stack, and waits until the database runs there.
+/// Labels a machine by the node ID in its `docker info`, deploys the stack, and waits until the
+/// database runs there.
 pub fn deploy(machine: &Machine, docker: fn(&Machine, &[&str]) -> Result<String, CommandError>) {
     let node = docker(machine, &["info", "--format", "{{.Swarm.NodeID}}"]).unwrap();
     eventually("the label", || docker(machine, &["node", "update", "--label-add=db=true", &node]));

@@ -1,4 +1,5 @@
-//! An unchanged stack serves all requests through a takeover, changes to its services, and the way back.
+//! An unchanged stack serves all requests through a takeover, changes to its services, and the way
+//! back.
 
 use std::{
     collections::BTreeSet,

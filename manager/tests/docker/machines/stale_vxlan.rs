@@ -1,4 +1,5 @@
-//! An engine that exits while it removes an overlay network leaves the network's VXLAN interface behind.
+//! An engine that exits while it removes an overlay network leaves the network's VXLAN interface
+//! behind.
 
 use skep_testkit::command::run;
 use tokio::task::block_in_place;

@@ -98,7 +98,8 @@ fn a_node_without_skepd_and_its_owners_choice(manager: &Machine, worker: &Machin
     );
 }
 
-/// `docker stats` measures one second, and a busy machine disturbs either, so the two get several attempts.
+/// `docker stats` measures one second, and a busy machine disturbs either, so the two get several
+/// attempts.
 fn usage_agrees(manager: &Machine) {
     eventually("the usage to agree within 5 %", || {
         let stock = manager.sh("docker stats --no-stream --format '{{.CPUPerc}} {{.MemUsage}}' $(docker ps -q --filter name=busy.1)");

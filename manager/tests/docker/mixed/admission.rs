@@ -89,8 +89,9 @@ async fn create_secret(manager: &Skepd) {
     manager.control_client().create_secret(request).await.unwrap();
 }
 
-/// Data that managers remove from API responses: the data of the secret, and the key of the root CA. The watch of a
-/// stock manager shows both as they are in its store when the objects are written.
+/// Data that managers remove from API responses: the data of the secret, and the key of the root
+/// CA. The watch of a stock manager shows both as they are in its store when the objects are
+/// written.
 async fn whole_objects(stock: &DockerHost) -> (Bytes, Bytes) {
     let entry = |kind: &str| WatchEntry {
         kind: kind.to_owned(),
@@ -151,8 +152,8 @@ async fn promote(manager: &Skepd, engine: &DockerHost) {
     wait_for_role(engine, true).await;
 }
 
-/// `skep service explain`, `service create --dry-run`, `network check` and `raft transfer` on a Skep follower, while
-/// the leader is a stock manager without these features.
+/// `skep service explain`, `service create --dry-run`, `network check` and `raft transfer` on a
+/// Skep follower, while the leader is a stock manager without these features.
 async fn a_follower_provides_features_that_a_stock_leader_lacks(
     follower: &Skepd,
     stock: &DockerHost,

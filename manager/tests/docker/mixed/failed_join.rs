@@ -13,7 +13,8 @@ use crate::docker::stock::{compact_log, control, join_token, manager_addr, stock
 
 /// Maximum file size of the new manager: enough for its log, but not for the snapshot.
 const FILE_BYTES_MAX: u64 = 800_000;
-/// Size of a config that makes the snapshot too large. The data is random, so that compression has no effect.
+/// Size of a config that makes the snapshot too large. The data is random, so that compression has
+/// no effect.
 const CONFIG_BYTES: usize = 400_000;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,7 +13,8 @@ use crate::docker::{
 /// Number of acknowledged writes under each new leader.
 const WRITES_BETWEEN: usize = 20;
 
-/// Less than is written while a member is away, so that it needs a snapshot, from both kinds of leaders.
+/// Less than is written while a member is away, so that it needs a snapshot, from both kinds of
+/// leaders.
 const KEPT_ENTRIES: u64 = 10;
 
 fn duration() -> Duration {
@@ -22,7 +23,8 @@ fn duration() -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Kills leaders, and restarts each when its successor accepts writes. The last kill comes after `duration`.
+/// Kills leaders, and restarts each when its successor accepts writes. The last kill comes after
+/// `duration`.
 async fn kill_leaders(members: &mut [Member<'_>], writers: &Writers) {
     let began = Instant::now();
     let mut killed = Vec::new();

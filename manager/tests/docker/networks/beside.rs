@@ -6,7 +6,8 @@ use skep_testkit::{command::run, docker_hosts::DockerHost};
 use super::{overlay, web_with};
 use crate::docker::services::{scene::Scene, spec::global};
 
-/// A stopped engine sometimes leaves one behind, and no `skepd` is paired with this one to delete it.
+/// A stopped engine sometimes leaves one behind, and no `skepd` is paired with this one to delete
+/// it.
 fn delete_vxlan_interfaces(engine: &DockerHost) {
     let ip = |arguments: &[&str]| run(engine.command("ip").args(arguments)).unwrap();
     let listed = ip(&["-brief", "link", "show", "type", "vxlan"]);

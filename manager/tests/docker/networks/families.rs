@@ -6,7 +6,8 @@ use crate::docker::services::scene::{Scene, describe};
 const SUBNET: &str = "10.99.10.0/24";
 const SUBNET_V6: &str = "fd99:10::/64";
 
-/// Each engine uses an IPv6 address itself. No task may get the same one, so every task starts at the first attempt.
+/// Each engine uses an IPv6 address itself. No task may get the same one, so every task starts at
+/// the first attempt.
 pub async fn tasks_start_at_the_first_attempt(scene: &Scene) {
     let network = overlay("families").subnet(SUBNET).subnet(SUBNET_V6).ipv6();
     let network = scene.create_network(network).await;

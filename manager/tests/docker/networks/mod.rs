@@ -1,6 +1,7 @@
 //! Overlay networks: traffic between engines, attachments, and a comparison with a stock manager.
 //!
-//! `operations` changes networks; `places` finds the containers of tasks, and checks what they can reach.
+//! `operations` changes networks; `places` finds the containers of tasks, and checks what they can
+//! reach.
 
 mod attached;
 mod beside;

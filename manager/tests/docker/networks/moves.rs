@@ -8,7 +8,8 @@ use super::{
 };
 use crate::docker::services::scene::Scene;
 
-/// Services on the old network lose it, those on the new network find it, and the two networks stay separate.
+/// Services on the old network lose it, those on the new network find it, and the two networks stay
+/// separate.
 pub async fn a_service_moves_to_another_network(
     scene: &Scene,
     front: &str,

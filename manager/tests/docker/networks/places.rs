@@ -86,8 +86,8 @@ impl Scene {
     }
 }
 
-/// Probes all of them at once, because each may wait for seconds for an answer that does not come. Returns the first
-/// error.
+/// Probes all of them at once, because each may wait for seconds for an answer that does not come.
+/// Returns the first error.
 pub fn all_at_once<T: Sync>(
     items: &[T],
     probe: impl Fn(&T) -> Result<(), String> + Sync,
@@ -116,7 +116,8 @@ impl Place<'_> {
 
     /// The addresses of a name, resolved in the container; empty if it is unknown.
     pub fn look_up(&self, name: &str) -> Result<BTreeSet<String>, String> {
-        // The engine answers known names at once. For others it would ask an external server, which does not exist.
+        // The engine answers known names at once. For others it would ask an external server, which
+        // does not exist.
         let script = format!("nslookup -timeout=1 -retry=1 {name} {NAME_SERVER} || true");
         let answer = self.run(&["sh", "-c", &script])?;
         let named = answer.split_once("Name:").map_or("", |(_, named)| named);

@@ -34,8 +34,9 @@ pub async fn host_ports_are_reachable_from_outside(scene: &Scene, network: &str)
     scene.remove_without_waiting(&service).await;
 }
 
-/// Engines accept the large ingress network, and each reaches all tasks in it. Here they cannot spread connections over
-/// the tasks, which needs IPVS in the kernel. So the connections begin where it would send them from.
+/// Engines accept the large ingress network, and each reaches all tasks in it. Here they cannot
+/// spread connections over the tasks, which needs IPVS in the kernel. So the connections begin
+/// where it would send them from.
 pub async fn ingress_ports_lead_to_the_tasks_on_all_engines(scene: &Scene) {
     let ingress = scene.ingress().await;
     let subnets = ingress.ipam.iter().flat_map(|ipam| &ipam.configs).map(|config| &config.subnet);

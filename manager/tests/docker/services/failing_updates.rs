@@ -160,7 +160,8 @@ fn containers(scene: &Scene, service: &str) -> BTreeSet<String> {
     on_each.flatten().collect()
 }
 
-/// One slot at a time, monitored long enough for a busy engine to report a failure. That ends the wait.
+/// One slot at a time, monitored long enough for a busy engine to report a failure. That ends the
+/// wait.
 fn one_by_one(action: FailureAction) -> UpdateConfig {
     let long = Some(prost_types::Duration { seconds: 60, nanos: 0 });
     UpdateConfig { parallelism: 1, delay: long, monitor: long, ..quick(action) }

@@ -1,4 +1,5 @@
-//! Jobs run the requested number of times, even if the leader changes. The containers record their runs in a file.
+//! Jobs run the requested number of times, even if the leader changes. The containers record their
+//! runs in a file.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! `skep service logs` for containers on several engines: all lines, the last ones, new ones, and messages about a lost
-//! engine.
+//! `skep service logs` for containers on several engines: all lines, the last ones, new ones, and
+//! messages about a lost engine.
 
 use std::time::Duration;
 
@@ -18,7 +18,8 @@ use crate::docker::support::{ENGINE_LIMIT, docker, node_of};
 
 /// A short interval, so that a node is soon marked as down.
 const HEARTBEAT: Duration = Duration::from_secs(1);
-/// Timeout for a message to log followers after a node is marked as down: much shorter than the detection.
+/// Timeout for a message to log followers after a node is marked as down: much shorter than the
+/// detection.
 const TOLD_WITHIN: Duration = Duration::from_secs(2);
 
 #[tokio::test(flavor = "multi_thread")]

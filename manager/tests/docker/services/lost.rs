@@ -57,8 +57,8 @@ async fn an_engine_returns_before_it_counts_as_down(
     assert_eq!(scene.wait_running(web, 6).await, [2, 2, 2]);
 }
 
-/// Its tasks move to the other engines, and unfinished jobs start again. When it returns, only global services come
-/// back.
+/// Its tasks move to the other engines, and unfinished jobs start again. When it returns, only
+/// global services come back.
 async fn killed_and_away(scene: &Scene, Services { web, agent }: &Services) {
     let engine = scene.engine(0);
     let notes = Notes::new();
@@ -79,7 +79,8 @@ async fn killed_and_away(scene: &Scene, Services { web, agent }: &Services) {
     scene.remove(&job).await;
 }
 
-/// Its containers keep running, so there are temporarily too many. Containers elsewhere are not affected.
+/// Its containers keep running, so there are temporarily too many. Containers elsewhere are not
+/// affected.
 async fn an_engine_is_disconnected_when_the_leader_dies(
     scene: &mut Scene,
     Services { web, agent }: &Services,

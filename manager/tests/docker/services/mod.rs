@@ -1,4 +1,5 @@
-//! Services with real containers on stock engines. Each file has one subject; `scene` has the helpers.
+//! Services with real containers on stock engines. Each file has one subject; `scene` has the
+//! helpers.
 
 pub mod command;
 mod detection;

@@ -1,5 +1,5 @@
-//! Records all changes of a service: its tasks from the managers' commits, and its containers from the engines' events.
-//! Unlike polling, this misses nothing.
+//! Records all changes of a service: its tasks from the managers' commits, and its containers from
+//! the engines' events. Unlike polling, this misses nothing.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -95,8 +95,8 @@ impl Recording {
         self.tasks.values().filter(|task| self.turns.contains_key(&task.id))
     }
 
-    /// Checks that at most `parallelism` slots were changing at a time: from the creation of the new task until it ran
-    /// and the delay was over.
+    /// Checks that at most `parallelism` slots were changing at a time: from the creation of the
+    /// new task until it ran and the delay was over.
     pub fn keeps(&self, parallelism: usize, delay: Duration) {
         let mut turns: Vec<_> = self.turns.values().copied().collect();
         turns.sort();

@@ -1,5 +1,5 @@
-//! Rolling updates: the number of running containers at all times, the number of slots that change at a time, and the
-//! result.
+//! Rolling updates: the number of running containers at all times, the number of slots that change
+//! at a time, and the result.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -1,6 +1,8 @@
-//! Three managers with engines as workers, and operations on services. Each operation waits for its effect.
+//! Three managers with engines as workers, and operations on services. Each operation waits for its
+//! effect.
 //!
-//! The managers' view and the engines' state are checked separately: [`Scene::tasks`] and [`Scene::containers`].
+//! The managers' view and the engines' state are checked separately: [`Scene::tasks`] and
+//! [`Scene::containers`].
 
 use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
@@ -56,7 +58,8 @@ impl Scene {
         Some(Scene { swarm, asked, leaving: Mutex::default() })
     }
 
-    /// Starts machines with an engine and a manager each. The managers have the gossip port before the engines join.
+    /// Starts machines with an engine and a manager each. The managers have the gossip port before
+    /// the engines join.
     pub async fn beside_managers(machines: u8) -> Option<Scene> {
         let swarm = support::swarm_beside(machines).await?;
         let scene = Scene { swarm, asked: 0, leaving: Mutex::default() };
@@ -152,7 +155,8 @@ impl Scene {
         self.leaving.lock().unwrap().push(service.to_owned());
     }
 
-    /// Waits until the tasks and containers of all services are gone that were removed without waiting.
+    /// Waits until the tasks and containers of all services are gone that were removed without
+    /// waiting.
     pub async fn wait_gone(&self) {
         let services = std::mem::take(&mut *self.leaving.lock().unwrap());
         self.wait_none_left(&services.iter().map(String::as_str).collect::<Vec<_>>()).await;
@@ -200,7 +204,8 @@ impl Scene {
         Ok(listed.iter().map(|container| container.id().to_owned()).collect())
     }
 
-    /// The number of running containers of a service on each engine; 0 for one that does not answer.
+    /// The number of running containers of a service on each engine; 0 for one that does not
+    /// answer.
     pub fn containers_on_each(&self, service: &str) -> Result<Vec<usize>, String> {
         let count = |engine: &DockerHost| {
             if engine.answers() {
@@ -212,8 +217,8 @@ impl Scene {
         self.engines().iter().map(count).collect()
     }
 
-    /// Waits until exactly `count` tasks are wanted and running, each with one container. Returns the number on each
-    /// engine.
+    /// Waits until exactly `count` tasks are wanted and running, each with one container. Returns
+    /// the number on each engine.
     pub async fn wait_running(&self, service: &str, count: usize) -> Vec<usize> {
         self.wait(&format!("{count} tasks to run"), async |scene| {
             let tasks = scene.tasks(service).await?;
@@ -282,8 +287,8 @@ impl Scene {
         .await;
     }
 
-    /// Waits until `count` tasks are pending and their status contains all of these texts. Returns the result of
-    /// [`Explain`](skep_proto::skep::scheduling_client::SchedulingClient::explain).
+    /// Waits until `count` tasks are pending and their status contains all of these texts. Returns
+    /// the result of [`Explain`](skep_proto::skep::scheduling_client::SchedulingClient::explain).
     pub async fn wait_waiting(
         &self,
         service: &str,

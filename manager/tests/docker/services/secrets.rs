@@ -1,4 +1,5 @@
-//! Secrets and configs: mounted as requested, replaced while the service runs, and removed from the engine with it.
+//! Secrets and configs: mounted as requested, replaced while the service runs, and removed from the
+//! engine with it.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
@@ -19,8 +20,8 @@ use crate::docker::support::{docker, node_of};
 const PASSWORD: &str = "correct-horse-battery-staple";
 const NEXT_PASSWORD: &str = "Tr0ub4dor-and-3";
 const SETTING: &str = "colour=teal";
-/// The template fields for payloads. Engines leave the host name empty here, unlike in environment variables and host
-/// names.
+/// The template fields for payloads. Engines leave the host name empty here, unlike in environment
+/// variables and host names.
 const TEMPLATE: &str = "service={{.Service.Name}} slot={{.Task.Slot}} node={{.Node.ID}} \
                         greeting={{env \"GREETING\"}} password={{secret \"password\"}} \
                         setting={{config \"/etc/app/setting\"}} mark={{index .Service.Labels \"mark\"}}";
@@ -141,8 +142,8 @@ async fn it_is_gone(scene: &Scene, engine: &DockerHost) {
     }
 }
 
-/// The engine's files for a container and its secrets: folders in its data and run folders, and mounts in its
-/// namespace.
+/// The engine's files for a container and its secrets: folders in its data and run folders, and
+/// mounts in its namespace.
 fn traces(engine: &DockerHost) -> Vec<String> {
     let pid = engine.pid().unwrap();
     let mounts = fs::read_to_string(format!("/proc/{pid}/mountinfo")).unwrap();

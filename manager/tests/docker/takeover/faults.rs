@@ -1,4 +1,5 @@
-//! Loses a manager, or the command itself, at each step of a takeover. The takeover continues, or can be continued.
+//! Loses a manager, or the command itself, at each step of a takeover. The takeover continues, or
+//! can be continued.
 
 use std::time::Duration;
 
@@ -17,8 +18,8 @@ enum Loss {
     Command,
     /// A `skepd`, with SIGKILL; the first is the one that the command uses.
     Skepd(usize),
-    /// The engine that will become a worker freezes for a while. It is not killed, because its containers would stop
-    /// too.
+    /// The engine that will become a worker freezes for a while. It is not killed, because its
+    /// containers would stop too.
     Engine,
 }
 

@@ -1,4 +1,5 @@
-//! Takes over running stock swarms with `skep takeover`, and gives them back, while their containers run.
+//! Takes over running stock swarms with `skep takeover`, and gives them back, while their
+//! containers run.
 
 mod faults;
 mod scene;

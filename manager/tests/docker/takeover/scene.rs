@@ -61,8 +61,8 @@ pub struct Scene {
 }
 
 impl Scene {
-    /// Starts engines that are all managers, with the workload, and as many `skepd` processes. `None` if engines cannot
-    /// run here.
+    /// Starts engines that are all managers, with the workload, and as many `skepd` processes.
+    /// `None` if engines cannot run here.
     pub async fn new(managers: usize) -> Option<Scene> {
         let mut swarm = stock_swarm(managers, 0).await?;
         for engine in swarm.engines.hosts() {

@@ -1,5 +1,5 @@
-//! Docker's Engine API of real managers: what clients send wrongly, every state of a node, and streams that outlast the
-//! leader.
+//! Docker's Engine API of real managers: what clients send wrongly, every state of a node, and
+//! streams that outlast the leader.
 
 mod client;
 mod failover;

@@ -20,7 +20,8 @@ const LARGE_BYTES: usize = 900_000;
 /// Tasks that write a line each millisecond, and how far one of them is read.
 const WRITERS: u64 = 10;
 const LINES: usize = 2_999;
-/// What a manager may need more while nobody reads: a MiB of encoded lines for each client takes several times as much.
+/// What a manager may need more while nobody reads: a MiB of encoded lines for each client takes
+/// several times as much.
 const GROWTH_BYTES_MAX: u64 = 64 << 20;
 
 async fn open_all(manager: &Skepd, path: &str) -> Vec<Incoming> {

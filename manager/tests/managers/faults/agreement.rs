@@ -35,7 +35,8 @@ pub async fn raft_status(manager: &Skepd) -> Result<GetRaftStatusResponse, Strin
     Ok(answer.map_err(|status| status.to_string())?.into_inner())
 }
 
-/// Waits until these managers report the same leader, which is one of them and the only one that accepts writes.
+/// Waits until these managers report the same leader, which is one of them and the only one that
+/// accepts writes.
 pub async fn agreement(cluster: &SkepdCluster, places: &[usize]) -> Leadership {
     wait::until("the managers to agree on a leader", SETTLE_LIMIT, async || {
         let mut all = Vec::new();

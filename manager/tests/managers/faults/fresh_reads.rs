@@ -4,7 +4,8 @@ use skep_proto::swarmkit::ListConfigsRequest;
 use skep_testkit::skepd_process::Skepd;
 use tonic::Code;
 
-/// Lists the configs once. The manager may return an error, but an answer without `newest` is stale.
+/// Lists the configs once. The manager may return an error, but an answer without `newest` is
+/// stale.
 pub async fn answer_holds(manager: &Skepd, newest: &str) {
     match manager.control_client().list_configs(ListConfigsRequest::default()).await {
         Ok(listed) => {

@@ -1,4 +1,5 @@
-//! Freezes the leader's process for a while, as on a machine that swaps or a virtual machine that is migrated.
+//! Freezes the leader's process for a while, as on a machine that swaps or a virtual machine that
+//! is migrated.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! The leader's machine loses power: its connections stay open until the others detect the failure. The network between
-//! the others loses packets.
+//! The leader's machine loses power: its connections stay open until the others detect the failure.
+//! The network between the others loses packets.
 
 use skep_testkit::{network, skepd_process::SETTLE_LIMIT};
 
@@ -10,7 +10,8 @@ use super::{
 
 /// Number of acknowledged writes that shows that the cluster works.
 const PROGRESS: usize = 20;
-/// Share of incoming packets that is lost at each of the others. The second loss is added to the first.
+/// Share of incoming packets that is lost at each of the others. The second loss is added to the
+/// first.
 const LOST: [f64; 2] = [0.05, 0.25];
 
 #[tokio::test]

@@ -1,5 +1,5 @@
-//! Managers that freeze, crash or run out of resources, and networks that are cut, lossy or slow. After each fault, no
-//! acknowledged write is lost, there is one leader, and writes continue.
+//! Managers that freeze, crash or run out of resources, and networks that are cut, lossy or slow.
+//! After each fault, no acknowledged write is lost, there is one leader, and writes continue.
 //!
 //! Network faults need root; without it these tests are skipped.
 

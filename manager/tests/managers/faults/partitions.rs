@@ -79,8 +79,8 @@ async fn a_disconnected_leader_is_replaced_and_returns_no_stale_data() {
     split.check(writers).await;
 }
 
-/// Cuts the leader off from the others with `cut`, and waits until they elect another and accept writes. Returns the
-/// former leader.
+/// Cuts the leader off from the others with `cut`, and waits until they elect another and accept
+/// writes. Returns the former leader.
 async fn cut_leader_off(
     split: &SplitNetwork,
     writers: &Writers,

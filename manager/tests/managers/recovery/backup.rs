@@ -118,7 +118,8 @@ async fn workers_keep_their_tasks_when_all_managers_are_restored() {
     assert!(running(&fleet).is_superset(&before));
 }
 
-/// A backup holds a state that existed: of each writer everything up to some point, and all that was acknowledged before.
+/// A backup holds a state that existed: of each writer everything up to some point, and all that
+/// was acknowledged before.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_under_load_is_complete_and_consistent() {
     let cluster = cluster(3).await;
@@ -152,7 +153,8 @@ async fn a_backup_under_load_is_complete_and_consistent() {
     }
 }
 
-/// A drill on a spare machine that cannot reach the swarm at first. Then recipe "Two swarms with one ID".
+/// A drill on a spare machine that cannot reach the swarm at first. Then recipe "Two swarms with
+/// one ID".
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_copy_never_changes_the_swarm_that_still_runs() {
     let SkepdCluster { mut managers } = cluster(3).await;
@@ -266,7 +268,8 @@ async fn a_locked_swarm_stays_locked_and_a_failed_restore_leaves_nothing() {
     assert_eq!(names(&manager).await, ["saved".to_owned()].into());
 }
 
-/// Two managers share the folder. Only the leader writes, and it deletes only what a schedule wrote.
+/// Two managers share the folder. Only the leader writes, and it deletes only what a schedule
+/// wrote.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_writes_backups_on_schedule() {
     const KEPT: usize = 2;

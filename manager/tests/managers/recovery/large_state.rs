@@ -1,4 +1,5 @@
-//! A large state that a new manager receives by snapshot, although it is killed during the transfer.
+//! A large state that a new manager receives by snapshot, although it is killed during the
+//! transfer.
 
 use rand::RngCore as _;
 use skep_proto::{
@@ -16,7 +17,8 @@ use crate::managers::support::start;
 const CONFIG_BYTES: usize = 900_000;
 const SNAPSHOT_ENTRIES: u64 = 10;
 
-/// Number of configs: more than one message can have; `SKEP_TEST_LARGE_CONFIGS=500` for the long run.
+/// Number of configs: more than one message can have; `SKEP_TEST_LARGE_CONFIGS=500` for the long
+/// run.
 fn configs() -> usize {
     let set = std::env::var("SKEP_TEST_LARGE_CONFIGS").ok();
     set.map_or(14, |text| text.parse().expect("SKEP_TEST_LARGE_CONFIGS is a number"))
@@ -49,7 +51,8 @@ async fn a_manager_killed_while_receiving_a_snapshot_continues_after_a_restart()
     let request =
         JoinRequest { remote_addrs: vec![first.addr().to_string()], token, ..Default::default() };
     let joining = tokio::spawn(async move { daemon.join(request).await });
-    // The file is unfinished only for milliseconds. If a busy machine misses that, the kill comes just after it.
+    // The file is unfinished only for milliseconds. If a busy machine misses that, the kill comes
+    // just after it.
     let has_snapshot = || {
         let mut files = std::fs::read_dir(&raft).into_iter().flatten().flatten();
         files.any(|file| file.file_name().to_string_lossy().starts_with("snapshot"))

@@ -1,4 +1,5 @@
-//! Failures of managers and their recovery: each test follows the instructions in `docs/recovery.md` or `docs/backup.md`.
+//! Failures of managers and their recovery: each test follows the instructions in
+//! `docs/recovery.md` or `docs/backup.md`.
 
 mod backup;
 mod certificates;

@@ -8,7 +8,8 @@ use std::{
 
 use skep_testkit::requirements::{missing, skipped};
 
-/// Runs the mount commands in `$1` for the folder `$2`, reports success, and keeps the namespace alive.
+/// Runs the mount commands in `$1` for the folder `$2`, reports success, and keeps the namespace
+/// alive.
 const HOLD: &str = r#"set -e; eval "$1"; echo mounted; exec cat"#;
 
 /// A folder with another file system, visible to processes that enter the namespace.
@@ -17,7 +18,8 @@ pub struct Mount {
 }
 
 impl Mount {
-    /// Runs these commands, with the folder in `$2`. `None` if the test is skipped, because only root may mount.
+    /// Runs these commands, with the folder in `$2`. `None` if the test is skipped, because only
+    /// root may mount.
     pub fn new(commands: &str, folder: &Path) -> Option<Mount> {
         if skipped(missing("tests that mount", &["unshare", "mount"])) {
             return None;

@@ -1,4 +1,5 @@
-//! Nodes that are removed while they are down. Nobody can tell them, so they have to find out when they are back.
+//! Nodes that are removed while they are down. Nobody can tell them, so they have to find out when
+//! they are back.
 
 use skep_proto::{skep::DaemonState, swarmkit::NodeRole};
 use skep_testkit::skepd_process::{SETTLE_LIMIT, Skepd, SkepdCluster};
@@ -80,7 +81,8 @@ async fn a_node_that_was_removed_while_it_was_down_learns_of_it_when_it_is_back(
     assert!(kept.join("certificates/swarm-node.key").exists());
 }
 
-/// Without its log it has to ask the others for another raft id, and they refuse it before it has a manager that runs.
+/// Without its log it has to ask the others for another raft id, and they refuse it before it has a
+/// manager that runs.
 #[tokio::test]
 async fn a_manager_that_was_removed_while_it_was_down_and_has_lost_its_log_learns_of_it() {
     let mut scene = Scene::new().await;
@@ -92,7 +94,8 @@ async fn a_manager_that_was_removed_while_it_was_down_and_has_lost_its_log_learn
     assert!(error.contains("was removed from swarm"), "{error}");
 }
 
-/// "Rotate the root": the rotation does not wait for a node that was removed, which has no certificate of the new root then.
+/// "Rotate the root": the rotation does not wait for a node that was removed, which has no
+/// certificate of the new root then.
 #[tokio::test]
 async fn a_node_that_was_removed_while_the_root_was_rotated_says_what_to_do() {
     let mut scene = Scene::new().await;

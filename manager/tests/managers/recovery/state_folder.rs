@@ -1,4 +1,5 @@
-//! State folders that a daemon cannot use. It names the file and the remedy, and works again after that.
+//! State folders that a daemon cannot use. It names the file and the remedy, and works again after
+//! that.
 
 use std::{
     collections::BTreeMap,
@@ -157,7 +158,8 @@ fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-/// `skepd` and engines use the same file names for certificates, and an engine without its key has lost its swarm.
+/// `skepd` and engines use the same file names for certificates, and an engine without its key has
+/// lost its swarm.
 #[tokio::test]
 async fn the_swarm_state_of_a_docker_engine_is_refused_and_not_changed() {
     let mut manager = start("manager").await;

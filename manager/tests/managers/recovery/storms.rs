@@ -63,7 +63,8 @@ async fn repeated_joins_and_leaves_leave_nothing_behind() {
     create_surely(manager, "after").await;
 }
 
-/// Tries wrong tokens until `done`. Each attempt must be refused with the right error. Returns their number.
+/// Tries wrong tokens until `done`. Each attempt must be refused with the right error. Returns
+/// their number.
 async fn guess(manager: &Skepd, token: &JoinToken, done: &AtomicBool) -> usize {
     let managers = enroll::Remotes::new(vec![manager.addr().to_string()]);
     let clock = Clock::system();

@@ -11,8 +11,8 @@ use skep_testkit::{
 use super::released::{ReleasedState, json_values, releases, run_skep, states};
 use crate::managers::support::{create_surely, skepd, start};
 
-/// The recorded commands, and the fields that may differ: relative times, node states, which a new leader has to learn, and
-/// the size of the manager's machine.
+/// The recorded commands, and the fields that may differ: relative times, node states, which a new
+/// leader has to learn, and the size of the manager's machine.
 const RECORDED: &[(&str, &[&str], &[&str])] = &[
     ("config.json", &["config", "ls"], &["CreatedAt", "UpdatedAt"]),
     ("config.inspect.json", &["config", "inspect"], &[]),

@@ -1,5 +1,5 @@
-//! Kills the leader in every phase of a scale-out, a drain and a rolling update, while workers check their invariants.
-//! The tasks are simulated; certificates, sessions and messages are real.
+//! Kills the leader in every phase of a scale-out, a drain and a rolling update, while workers
+//! check their invariants. The tasks are simulated; certificates, sessions and messages are real.
 
 mod moves;
 mod scene;
@@ -13,7 +13,8 @@ const TASKS: usize = 40;
 /// Tasks of the service after the scale-out.
 const MANY: usize = 100;
 
-/// When to kill the leader: directly after the request, or when this share of the operation is complete.
+/// When to kill the leader: directly after the request, or when this share of the operation is
+/// complete.
 const PHASES: [f64; 4] = [0.0, 0.2, 0.5, 0.9];
 
 #[tokio::test(flavor = "multi_thread")]

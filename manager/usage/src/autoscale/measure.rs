@@ -16,7 +16,8 @@ use skep_store::Tables;
 use super::rule::needed;
 use crate::Samples;
 
-/// The CPU of a younger task does not count. Programs are busy while they start, and each new task would cause more.
+/// The CPU of a younger task does not count. Programs are busy while they start, and each new task
+/// would cause more.
 const WARM_UP: Duration = Duration::from_secs(30);
 
 /// The replicas that a measurement asks for.

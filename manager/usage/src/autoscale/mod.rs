@@ -1,7 +1,8 @@
 //! The leader's loop that sets the replicas of autoscaled services.
 //!
-//! It changes only the count: the spec keeps its version, so no task restarts, no revision is made, and an update in progress
-//! continues. Each decision is stored with its numbers in the same transaction, which makes it an event.
+//! It changes only the count: the spec keeps its version, so no task restarts, no revision is made,
+//! and an update in progress continues. Each decision is stored with its numbers in the same
+//! transaction, which makes it an event.
 
 mod measure;
 mod rule;
@@ -31,7 +32,8 @@ use self::{
 use crate::Reports;
 
 const INTERVAL: Duration = Duration::from_secs(15);
-/// Rounds without data until that is recorded. A service that has just started has none for a while.
+/// Rounds without data until that is recorded. A service that has just started has none for a
+/// while.
 const ROUNDS_UNTIL_HOLD: u32 = 5;
 /// The most queries that run concurrently.
 const QUERIES_MAX: usize = 16;

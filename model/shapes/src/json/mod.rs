@@ -1,12 +1,13 @@
 //! Reads JSON as Go's `encoding/json` does, since clients of Docker's API rely on it.
 //!
 //! - A key matches a field whatever its case. Of two keys for one field the last counts.
-//! - `null` is the same as nothing: the field keeps its default, and in a list it stands for an empty element.
+//! - `null` is the same as nothing: the field keeps its default, and in a list it stands for an
+//!   empty element.
 //! - Keys without a field are ignored.
 //! - Numbers must be written as the type has them: 1.0 is no integer.
 //!
-//! Types need to know nothing of it, except that `#[serde(default)]` says which fields may be absent. What is read is as deep as
-//! the type, whatever the depth of the text.
+//! Types need to know nothing of it, except that `#[serde(default)]` says which fields may be
+//! absent. What is read is as deep as the type, whatever the depth of the text.
 
 mod error;
 mod value;

@@ -294,7 +294,8 @@ impl<'de> SeqAccess<'de> for Elements<'de, '_> {
     }
 }
 
-/// A list whose first element is invalid for every type, so that the error names the expected element type.
+/// A list whose first element is invalid for every type, so that the error names the expected
+/// element type.
 struct TypeOfElements;
 
 impl<'de> SeqAccess<'de> for TypeOfElements {

@@ -101,7 +101,8 @@ const MORE: &[(&str, &str)] = &[
     ("Cluster.TLSInfo.TrustRootDigest", "what join tokens carry"),
 ];
 
-/// The shapes of a message with every field set, one for each choice that a field needs. By the way to the choice.
+/// The shapes of a message with every field set, one for each choice that a field needs. By the way
+/// to the choice.
 struct Shapes {
     message: MessageDescriptor,
     shape: fn(&[u8]) -> Value,

@@ -1,7 +1,7 @@
 //! The node's task: passes inputs to the core and executes its output.
 //!
-//! Each round takes all queued inputs and runs the core once, so work is batched automatically under load. Nothing here
-//! waits for the disk or for a peer.
+//! Each round takes all queued inputs and runs the core once, so work is batched automatically
+//! under load. Nothing here waits for the disk or for a peer.
 
 mod input;
 mod output;
@@ -36,11 +36,13 @@ use crate::{
 const TAKEN_PER_ROUND_MAX: usize = 1024;
 
 /// Delay until followers are notified of a commit that no append or heartbeat has told them (see
-/// [`Core::notify_commits`]). Longer than a single writer's pause between two writes, and too short to notice.
+/// [`Core::notify_commits`]). Longer than a single writer's pause between two writes, and too short
+/// to notice.
 const COMMIT_NOTIFY_DELAY: Duration = Duration::from_millis(5);
 
-/// The longest time that proposals wait for the commit of the previous batch. Each batch costs every member a sync and messages,
-/// so a busy group commits more with fewer batches. A group with slow links or disks still has several in flight.
+/// The longest time that proposals wait for the commit of the previous batch. Each batch costs
+/// every member a sync and messages, so a busy group commits more with fewer batches. A group with
+/// slow links or disks still has several in flight.
 const BATCH_DELAY_MAX: Duration = Duration::from_millis(5);
 
 /// The request id of the transfer that the node itself starts before it stops.

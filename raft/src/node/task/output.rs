@@ -106,7 +106,8 @@ impl<S: StateMachine> Task<S> {
     pub(super) fn following(&mut self, why: Refusal) {
         self.close_queue(why);
         if std::mem::take(&mut self.state.leading) {
-            // Update the status before the state machine refuses anything, so that new requests go to the next leader.
+            // Update the status before the state machine refuses anything, so that new requests go
+            // to the next leader.
             self.publish();
             self.state_machine.following();
         }
@@ -122,7 +123,8 @@ impl<S: StateMachine> Task<S> {
         self.stop(StopReason::StateMachine { index, detail });
     }
 
-    /// The core limits its writes in flight, so the queue has room. If the thread has ended, its last event says why.
+    /// The core limits its writes in flight, so the queue has room. If the thread has ended, its
+    /// last event says why.
     pub(super) fn submit(&mut self, work: LogTask) {
         if let Err(SubmitError::Full(_)) = self.log.submit(work) {
             self.stop(StopReason::Fault("the log writer's queue is full".to_owned()));

@@ -1,5 +1,6 @@
-//! Applied once: each replica is given each entry once, in order, and none is left out. Raft paper, figure 2 ("rules for servers":
-//! apply in order while commitIndex > lastApplied) and the contract of [`StateMachine`](crate::StateMachine).
+//! Applied once: each replica is given each entry once, in order, and none is left out. Raft paper,
+//! figure 2 ("rules for servers": apply in order while commitIndex > lastApplied) and the contract
+//! of [`StateMachine`](crate::StateMachine).
 
 use super::{History, Violation};
 

@@ -1,5 +1,6 @@
-//! Acknowledged means durable: whatever happens afterwards, once the group is whole again every replica holds every write that
-//! was acknowledged. Raft paper, figure 2 ("updated on stable storage before responding").
+//! Acknowledged means durable: whatever happens afterwards, once the group is whole again every
+//! replica holds every write that was acknowledged. Raft paper, figure 2 ("updated on stable
+//! storage before responding").
 
 use super::Violation;
 
@@ -21,8 +22,9 @@ impl Durability {
         self.count
     }
 
-    /// The group is whole again, and a replica has applied everything up to `applied`. What it holds there is what others hold (state
-    /// machine safety), so only how far it goes is in question.
+    /// The group is whole again, and a replica has applied everything up to `applied`. What it
+    /// holds there is what others hold (state machine safety), so only how far it goes is in
+    /// question.
     pub fn check(&self, place: usize, applied: u64) -> Result<(), Violation> {
         if applied >= self.last {
             return Ok(());

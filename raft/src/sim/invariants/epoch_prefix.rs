@@ -1,5 +1,6 @@
-//! Epoch prefix: what commits of the proposals of one epoch is a prefix of them, none twice, and nothing that was refused. The
-//! contract of [`Epoch`](crate::Epoch): later proposals are computed on top of earlier ones, so one may not commit without the other.
+//! Epoch prefix: what commits of the proposals of one epoch is a prefix of them, none twice, and
+//! nothing that was refused. The contract of [`Epoch`](crate::Epoch): later proposals are computed
+//! on top of earlier ones, so one may not commit without the other.
 
 use std::collections::BTreeMap;
 

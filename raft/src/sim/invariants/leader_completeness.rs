@@ -1,7 +1,9 @@
-//! Leader completeness: an entry committed in a term is in the log of every leader of a later term. Raft paper, figure 3; §5.4.
+//! Leader completeness: an entry committed in a term is in the log of every leader of a later term.
+//! Raft paper, figure 3; §5.4.
 //!
-//! The term that counts is the one in which the entry was committed, not the one in which it was written: a candidate of term 3
-//! whose votes arrive late need not have what the leader of term 4 has committed since, however old that is.
+//! The term that counts is the one in which the entry was committed, not the one in which it was
+//! written: a candidate of term 3 whose votes arrive late need not have what the leader of term 4
+//! has committed since, however old that is.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +12,8 @@ use crate::RaftId;
 
 #[derive(Debug, Default)]
 pub struct LeaderCompleteness {
-    /// The highest commit index seen at a member in this term. What it includes was committed in this term or before.
+    /// The highest commit index seen at a member in this term. What it includes was committed in
+    /// this term or before.
     commits: BTreeMap<u64, u64>,
     /// The term of each committed entry.
     terms: BTreeMap<u64, u64>,
@@ -28,8 +31,8 @@ impl LeaderCompleteness {
         Ok(())
     }
 
-    /// A member in this term knows that everything up to `commit` is committed. The leader of an earlier term may learn of it
-    /// after others were elected, so those are checked as well.
+    /// A member in this term knows that everything up to `commit` is committed. The leader of an
+    /// earlier term may learn of it after others were elected, so those are checked as well.
     pub fn commits(&mut self, term: u64, commit: u64, log: &LogView) -> Result<(), Violation> {
         let known = self.committed_by(term);
         if commit <= known {

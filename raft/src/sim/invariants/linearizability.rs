@@ -1,9 +1,11 @@
-//! Linearizability of registers: there is an order of all operations on a key, each at some moment between its call and its return,
-//! in which every read gives what was written last. Herlihy and Wing 1990; searched for as Wing and Gong 1993, with
-//! the states that were seen remembered (Lowe 2017).
+//! Linearizability of registers: there is an order of all operations on a key, each at some moment
+//! between its call and its return, in which every read gives what was written last. Herlihy and
+//! Wing 1990; searched for as Wing and Gong 1993, with the states that were seen remembered (Lowe
+//! 2017).
 //!
-//! Histories are checked key by key, which is enough (the property is local). Values written to a key are different from one
-//! another, so a write whose outcome is unknown and whose value nobody read may be left out.
+//! Histories are checked key by key, which is enough (the property is local). Values written to a
+//! key are different from one another, so a write whose outcome is unknown and whose value nobody
+//! read may be left out.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -23,7 +25,8 @@ pub struct Operation {
     pub action: Action,
     /// When it was called.
     pub called: u64,
-    /// When it returned; `None` when nobody knows whether it happened: it may have at any time after the call, or not at all.
+    /// When it returned; `None` when nobody knows whether it happened: it may have at any time
+    /// after the call, or not at all.
     pub returned: Option<u64>,
 }
 

@@ -1,7 +1,8 @@
-//! Log matching: two logs that hold an entry with the same index and term hold the same entries up to it. Raft paper, figure 3;
-//! §5.3.
+//! Log matching: two logs that hold an entry with the same index and term hold the same entries up
+//! to it. Raft paper, figure 3; §5.3.
 //!
-//! Checked by its induction step: an index and a term determine the entry and the term of the entry before it.
+//! Checked by its induction step: an index and a term determine the entry and the term of the entry
+//! before it.
 
 use std::collections::BTreeMap;
 

@@ -7,7 +7,8 @@ use crate::{Batch, Recovered};
 /// Terms by index.
 #[derive(Clone, Debug, Default)]
 pub struct LogView {
-    /// The index and term of the snapshot that the log stands on, if one came from a leader or was found at the start.
+    /// The index and term of the snapshot that the log stands on, if one came from a leader or was
+    /// found at the start.
     base: (u64, u64),
     terms: BTreeMap<u64, u64>,
 }

@@ -1,6 +1,6 @@
-//! Removed members stay removed: members agree on the membership after each entry; an id always refers to the same
-//! node; removed members are remembered and never come back. Raft paper
-//! 6 (changes go through the log), and SwarmKit's permanent list of removed members.
+//! Removed members stay removed: members agree on the membership after each entry; an id always
+//! refers to the same node; removed members are remembered and never come back. Raft paper 6
+//! (changes go through the log), and SwarmKit's permanent list of removed members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

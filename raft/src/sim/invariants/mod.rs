@@ -1,5 +1,5 @@
-//! The invariants of every history, one file each, with its source. They observe members from outside: what they pass
-//! to the disk, to the state machine and to their peers.
+//! The invariants of every history, one file each, with its source. They observe members from
+//! outside: what they pass to the disk, to the state machine and to their peers.
 
 mod applied_once;
 mod durability;
@@ -54,8 +54,8 @@ impl fmt::Display for Violation {
 /// All invariants of a history.
 #[derive(Debug)]
 pub struct Invariants {
-    /// Converts entries to the older format for comparison, because members may hold the same entry in different
-    /// formats.
+    /// Converts entries to the older format for comparison, because members may hold the same entry
+    /// in different formats.
     older_format: fn(&Bytes) -> Bytes,
     /// All committed entries, as first applied by any member.
     pub history: History,

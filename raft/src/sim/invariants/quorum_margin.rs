@@ -1,6 +1,7 @@
-//! A change of the members never makes the group tolerate fewer failures than before, except that an operator may remove a
-//! member that works. Changes are made one at a time. A learner takes no part in elections, does not count towards commits,
-//! and gets its vote only when it has the log. Raft dissertation 4.1, 4.2.1.
+//! A change of the members never makes the group tolerate fewer failures than before, except that
+//! an operator may remove a member that works. Changes are made one at a time. A learner takes no
+//! part in elections, does not count towards commits, and gets its vote only when it has the log.
+//! Raft dissertation 4.1, 4.2.1.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,6 @@
-//! State machine safety: once a member has applied an entry at an index, no member applies another one there. Raft paper,
-//! figure 3; §5.4.3. There is one history, and every replica goes through it.
+//! State machine safety: once a member has applied an entry at an index, no member applies another
+//! one there. Raft paper, figure 3; §5.4.3. There is one history, and every replica goes through
+//! it.
 
 use std::collections::BTreeMap;
 

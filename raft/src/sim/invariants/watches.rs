@@ -1,5 +1,6 @@
-//! Watches see every commit in order: from its beginning on, a watcher is shown each committed entry once, in the order of the
-//! log, and none is left out. The contract of the store's watch: a view and the events after it join exactly.
+//! Watches see every commit in order: from its beginning on, a watcher is shown each committed
+//! entry once, in the order of the log, and none is left out. The contract of the store's watch: a
+//! view and the events after it join exactly.
 
 use std::collections::BTreeMap;
 

@@ -21,7 +21,8 @@ const CLIENTS: usize = 5;
 const PATIENCE_MS: u64 = 3_000;
 /// Writes per burst.
 const BURST: usize = 10;
-/// Maximum operations per key: well below what the check supports, including those that are never answered.
+/// Maximum operations per key: well below what the check supports, including those that are never
+/// answered.
 const OPERATIONS_PER_KEY_MAX: usize = 150;
 
 #[derive(Clone, Copy, Debug)]

@@ -42,8 +42,8 @@ pub struct KvMachine {
     seen: Seen,
 }
 
-/// First byte of an entry in the newest format. One in the older format starts with the number of a place, which is
-/// small.
+/// First byte of an entry in the newest format. One in the older format starts with the number of a
+/// place, which is small.
 const NEWEST: u8 = 0xff;
 
 /// An entry in the older format.
@@ -51,7 +51,8 @@ pub(super) fn older_format(data: &Bytes) -> Bytes {
     if data.first() == Some(&NEWEST) { data.slice(1..) } else { data.clone() }
 }
 
-/// Encodes a write: place, instance and ticket, which make it unique; the key; the value; and `padding` extra bytes.
+/// Encodes a write: place, instance and ticket, which make it unique; the key; the value; and
+/// `padding` extra bytes.
 fn encode(host: &Host, ticket: Ticket, key: u8, value: u64, padding: usize) -> Bytes {
     let mut data = Vec::with_capacity(30 + padding);
     if host.newest_format {

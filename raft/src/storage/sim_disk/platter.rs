@@ -1,4 +1,5 @@
-//! The state of a simulated disk: for each file what processes see, what is durable, and the changes in between.
+//! The state of a simulated disk: for each file what processes see, what is durable, and the
+//! changes in between.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -169,7 +170,8 @@ impl SimFileState {
         }
     }
 
-    /// Writes part of the unsynced changes to the disk. The rest is lost, but `current` still shows it.
+    /// Writes part of the unsynced changes to the disk. The rest is lost, but `current` still shows
+    /// it.
     pub fn settle(&mut self, survival: Survival, rng: &mut StdRng) {
         for change in self.unsynced.drain(..) {
             match change {

@@ -8,8 +8,8 @@ use proptest::prelude::*;
 /// Makes up the next call of a history.
 pub type NextCall = fn(&Model, &mut StdRng) -> Call;
 
-/// Runs a random history until the power goes out at change `cut`; returns what was acknowledged last and, when a call was under
-/// way, what it would have led to.
+/// Runs a random history until the power goes out at change `cut`; returns what was acknowledged
+/// last and, when a call was under way, what it would have led to.
 fn run_until_cut(
     disk: &SimDisk,
     next_call: NextCall,
@@ -64,7 +64,8 @@ fn every_cut_of_a_first_start_recovers() {
     }
 }
 
-/// A disk may keep the renaming of a file and lose its creation: what lay under the name before must not come up then.
+/// A disk may keep the renaming of a file and lose its creation: what lay under the name before
+/// must not come up then.
 #[test]
 fn an_unfinished_file_never_becomes_the_log() {
     for seed in 0..200 {

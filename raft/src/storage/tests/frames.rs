@@ -1,4 +1,5 @@
-//! Frames of the log file that are torn, cut, missing or strange: what may be cut off and what must be named.
+//! Frames of the log file that are torn, cut, missing or strange: what may be cut off and what must
+//! be named.
 
 use super::*;
 use crate::storage::Disk as _;
@@ -158,7 +159,8 @@ fn a_frame_of_another_file_is_never_taken() {
     for n in 1..ours.len() {
         named(&with_theirs(&theirs[n..=n]), "acknowledged");
     }
-    // In the place of the last one, when nothing says that it was acknowledged: cut off, and not taken.
+    // In the place of the last one, when nothing says that it was acknowledged: cut off, and not
+    // taken.
     let disk = with_theirs(&theirs[ours.len() - 1..]);
     disk.remove("witness").unwrap();
     let found = found(&disk).unwrap().unwrap();

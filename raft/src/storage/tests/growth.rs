@@ -5,7 +5,8 @@ use super::*;
 use crate::storage::journal::{FRAME_ENTRIES_BYTES, GROW_BYTES};
 use crate::storage::sim_disk::Faults;
 
-/// Appends that use up what was grown within a few calls, or do not fit into it at all; now and then a snapshot and a compaction.
+/// Appends that use up what was grown within a few calls, or do not fit into it at all; now and
+/// then a snapshot and a compaction.
 fn large_call(model: &Model, rng: &mut StdRng) -> Call {
     match model.random_call(rng) {
         Call::Append(batch) if batch.snapshot.is_none() => {
@@ -82,7 +83,8 @@ fn what_gathers_without_compactions_is_cleared_away() {
     assert_eq!((found.hard_state.term, found.last()), (1999, 1));
 }
 
-/// Without room for another file the present one grows, and is not tried to be written anew each time.
+/// Without room for another file the present one grows, and is not tried to be written anew each
+/// time.
 #[test]
 fn what_cannot_be_cleared_away_waits() {
     let disk = SimDisk::new("state");

@@ -1,5 +1,5 @@
-//! The log over a disk that misbehaves. A [`Model`] holds what a correct log would hold; scripts of random calls run against
-//! both, and whatever was acknowledged must be found again.
+//! The log over a disk that misbehaves. A [`Model`] holds what a correct log would hold; scripts of
+//! random calls run against both, and whatever was acknowledged must be found again.
 
 mod basics;
 mod crash;

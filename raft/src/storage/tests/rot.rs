@@ -25,7 +25,8 @@ fn small_state() -> (SimDisk, Model) {
     (disk, model)
 }
 
-/// Flips one bit of every `step`-th byte of `name` and says how many flips were harmless and how many were named.
+/// Flips one bit of every `step`-th byte of `name` and says how many flips were harmless and how
+/// many were named.
 fn flip_all(name: &str, step: usize) -> (usize, usize) {
     let (disk, _) = small_state();
     flip(name, (0..disk.contents(name).unwrap().len()).step_by(step))

@@ -56,8 +56,8 @@ pub struct Progress {
     pub is_holding: bool,
     /// All containers were started, though their health checks may not have passed yet.
     pub has_started: bool,
-    /// How many tasks of the present spec failed in a slot where none runs now; the highest count of all slots. The managers
-    /// keep only the last few tasks of a slot.
+    /// How many tasks of the present spec failed in a slot where none runs now; the highest count
+    /// of all slots. The managers keep only the last few tasks of a slot.
     pub failures: usize,
     /// How many tasks there should be.
     pub wanted: u64,
@@ -368,7 +368,8 @@ fn is_wanted(task: &Task) -> bool {
     task.desired_state() <= TaskState::Running && state_of(task) <= TaskState::Running
 }
 
-/// The task is what the service asks for now. A change of where tasks may run leaves those alone that may stay.
+/// The task is what the service asks for now. A change of where tasks may run leaves those alone
+/// that may stay.
 fn is_current(task: &Task, service: &Service, spec: &ServiceSpec) -> bool {
     if task.spec_version.is_some() && task.spec_version == service.spec_version {
         return true;

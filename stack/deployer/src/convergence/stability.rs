@@ -6,8 +6,9 @@ use tokio::time::Instant;
 
 use super::Convergence;
 
-/// How long nothing may be left to start before that counts as final. A task that will start again has its successor in
-/// the same commit that ends it, so this only spans two commits, with room for a busy leader.
+/// How long nothing may be left to start before that counts as final. A task that will start again
+/// has its successor in the same commit that ends it, so this only spans two commits, with room for
+/// a busy leader.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Since when the service has been converged, or stuck, without a break.
@@ -17,7 +18,8 @@ pub struct Stability {
 }
 
 impl Stability {
-    /// How long it has to stay as it is until that counts; `None` for what does not count however long it lasts.
+    /// How long it has to stay as it is until that counts; `None` for what does not count however
+    /// long it lasts.
     pub fn left(&mut self, convergence: &Convergence, now: Instant) -> Option<Duration> {
         let (good, needed) = match convergence {
             Convergence::Converged { verify } => (true, *verify),

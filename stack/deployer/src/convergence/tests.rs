@@ -127,7 +127,8 @@ fn a_replicated_service_has_converged_when_every_slot_runs_the_present_spec() {
     let mut same = running(2, OLD);
     same.spec = Some(TaskSpec { placement: None, ..spec("new") }.into());
     check(replicated(2), vec![running(1, NEW), same], &two(2), good);
-    // What is to go does not count; what is not told to go yet keeps the service from having converged.
+    // What is to go does not count; what is not told to go yet keeps the service from having
+    // converged.
     check(replicated(2), vec![running(1, NEW), running(2, NEW), stopping], &two(2), good);
     let third = running(3, NEW);
     check(replicated(2), vec![running(1, NEW), running(2, NEW), third], &two(3), "going");

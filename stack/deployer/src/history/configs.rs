@@ -1,7 +1,8 @@
 //! Deployments in configs of the stack, such as `shop.deployment-2`.
 //!
-//! Older command lines store their deployments so, and read no others. So these are read and migrated, and each deployment that
-//! starts gets a copy in this form. `docker stack rm` removes the copies, which shows that the stack is gone.
+//! Older command lines store their deployments so, and read no others. So these are read and
+//! migrated, and each deployment that starts gets a copy in this form. `docker stack rm` removes
+//! the copies, which shows that the stack is gone.
 
 use std::collections::BTreeMap;
 
@@ -97,7 +98,8 @@ pub fn first(tables: &Tables, deployment: &Deployment) -> Option<StoredPayload> 
     Some(Config::clone(found).into())
 }
 
-/// Brings the state of a deployment's copy up to date. An older command line may have taken the name for other content.
+/// Brings the state of a deployment's copy up to date. An older command line may have taken the
+/// name for other content.
 pub fn relabel(tables: &Tables, deployment: &Deployment, packed: &Packed) -> Option<Write> {
     let first =
         first(tables, deployment).filter(|first| packed.0.first() == Some(&first.payload.data))?;

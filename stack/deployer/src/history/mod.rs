@@ -70,8 +70,8 @@ pub fn is_unfinished(deployment: &Deployment) -> bool {
     matches!(deployment.state(), DeploymentState::Queued | DeploymentState::Started)
 }
 
-/// The typed deployments of a stack, the oldest first. Damaged ones are skipped, so that they do not block the stack.
-/// Fails if a newer version has written a deployment or a part of its content.
+/// The typed deployments of a stack, the oldest first. Damaged ones are skipped, so that they do
+/// not block the stack. Fails if a newer version has written a deployment or a part of its content.
 pub(crate) fn deployments(tables: &Tables, stack: &str) -> Result<Vec<Deployment>, ReadError> {
     skep_resources::check_versions::<DeploymentPart>(tables, &[stack])?;
     let found = skep_resources::list::<Deployment>(tables, &[stack]);
@@ -117,7 +117,8 @@ impl Record {
         self.is_typed && is_unfinished(&self.deployment)
     }
 
-    /// Whether it has yet to be stored as a typed object. An older command line may still be running one that has only started.
+    /// Whether it has yet to be stored as a typed object. An older command line may still be
+    /// running one that has only started.
     pub(crate) fn can_migrate(&self) -> bool {
         !self.is_typed && !is_unfinished(&self.deployment)
     }
@@ -153,7 +154,8 @@ impl Record {
         })
     }
 
-    /// Stores it as a typed object. `known` has the digests of content that earlier writes of the same list store.
+    /// Stores it as a typed object. `known` has the digests of content that earlier writes of the
+    /// same list store.
     pub(crate) fn writes(
         &self,
         tables: &Tables,
@@ -217,8 +219,8 @@ impl History {
         Ok(history)
     }
 
-    /// Adds the deployments of older command lines. If their numbers do not continue ours, the copies were removed, and the
-    /// history has begun again.
+    /// Adds the deployments of older command lines. If their numbers do not continue ours, the
+    /// copies were removed, and the history has begun again.
     fn add_older(&mut self, older: Vec<Record>) {
         let Some(first) = older.iter().map(|record| record.deployment.number).min() else { return };
         let is_cleared = |record: &Record| {
@@ -238,8 +240,8 @@ impl History {
         }
     }
 
-    /// The deployment that a rollback returns to: the last one that worked, unless it is the newest and the stack still has
-    /// its services. Then the one before it that was different.
+    /// The deployment that a rollback returns to: the last one that worked, unless it is the newest
+    /// and the stack still has its services. Then the one before it that was different.
     pub fn rollback_target(&self, tables: &Tables) -> Option<&Record> {
         let mut worked = self.records.iter().filter(|record| record.deployment.has_worked);
         let newest = self.records.first()?;
@@ -250,7 +252,8 @@ impl History {
         }
     }
 
-    /// Takes the deployments that are not kept out of the history. The last two different ones that worked always stay.
+    /// Takes the deployments that are not kept out of the history. The last two different ones that
+    /// worked always stay.
     pub(crate) fn take_oldest(&mut self) -> Vec<Record> {
         let mut good = BTreeSet::new();
         let mut count = 0;
@@ -263,7 +266,8 @@ impl History {
         self.records.extract_if(.., is_dropped).collect()
     }
 
-    /// Removes `dropped`, which were taken out of the history, with the parts that no other deployment has.
+    /// Removes `dropped`, which were taken out of the history, with the parts that no other
+    /// deployment has.
     pub(crate) fn removals(&self, tables: &Tables, dropped: &[Record]) -> Vec<Write> {
         let mut seen: BTreeSet<&str> =
             self.records.iter().map(|record| record.deployment.content_digest.as_str()).collect();
@@ -287,7 +291,8 @@ impl History {
         writes
     }
 
-    /// Removes the deployments that do not belong to the history any more. Nothing else may be written with these.
+    /// Removes the deployments that do not belong to the history any more. Nothing else may be
+    /// written with these.
     pub(crate) fn stale_removals(&self, tables: &Tables) -> Vec<Write> {
         self.removals(tables, &self.stale)
     }

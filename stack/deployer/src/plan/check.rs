@@ -1,4 +1,5 @@
-//! Checks of a whole stack against the swarm. They are made for the plan, and again when a queued deployment starts.
+//! Checks of a whole stack against the swarm. They are made for the plan, and again when a queued
+//! deployment starts.
 
 use std::collections::HashMap;
 
@@ -23,7 +24,8 @@ pub struct Checked<'s> {
     pub port_moves: Vec<(&'s str, &'s str)>,
 }
 
-/// Checks that names and ports of `services` are free, and that `objects` has all that they refer to.
+/// Checks that names and ports of `services` are free, and that `objects` has all that they refer
+/// to.
 pub fn check<'s>(
     swarm: Swarm<'s>,
     stack: &str,

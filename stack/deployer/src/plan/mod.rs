@@ -1,4 +1,5 @@
-//! What a request changes in a stack. A dry run shows this plan, and a deployment begins with its writes.
+//! What a request changes in a stack. A dry run shows this plan, and a deployment begins with its
+//! writes.
 
 pub(crate) mod check;
 mod networks;
@@ -44,8 +45,8 @@ const STACK_NAME_MAX: usize = 63;
 pub struct Plan {
     /// What it changes.
     pub changes: DeploymentPlan,
-    /// Creates its networks, secrets and configs, and queues it; no service changes by these. They require that the writes of
-    /// [`remove_stale`](crate::remove_stale) were made before the plan.
+    /// Creates its networks, secrets and configs, and queues it; no service changes by these. They
+    /// require that the writes of [`remove_stale`](crate::remove_stale) were made before the plan.
     pub writes: Vec<Write>,
     new_objects: NewObjects,
     /// What was taken out of the specs; by the index in `changes.services`.
@@ -78,13 +79,15 @@ impl NewObjects {
 }
 
 impl Plan {
-    /// A spec of the plan as managers would get it, for validation. Objects that do not exist yet have placeholder IDs.
+    /// A spec of the plan as managers would get it, for validation. Objects that do not exist yet
+    /// have placeholder IDs.
     pub fn with_ids(&self, tables: &Tables, spec: &ServiceSpec) -> Result<ServiceSpec, Refused> {
         by_id(spec, &Planned(tables, &self.new_objects))
     }
 }
 
-/// Checks a request against the swarm, and compares it with the stack. `rng` gives the salts of new secrets.
+/// Checks a request against the swarm, and compares it with the stack. `rng` gives the salts of new
+/// secrets.
 pub fn plan(
     swarm: Swarm<'_>,
     request: DeploymentRequest,
@@ -315,7 +318,8 @@ fn plan_objects(versions: &[Version], changes: &mut DeploymentPlan) -> (Vec<Writ
     (writes, new_objects)
 }
 
-/// An image that was not looked up keeps the digest that its service will have when the deployments before this one have ended.
+/// An image that was not looked up keeps the digest that its service will have when the deployments
+/// before this one have ended.
 fn continue_from_unfinished(tables: &Tables, history: &History, services: &mut [StackService]) {
     let unfinished = history.records.iter().find(|record| record.is_active());
     let Some(earlier) = unfinished.and_then(|record| record.content(tables)) else { return };
@@ -328,7 +332,8 @@ fn continue_from_unfinished(tables: &Tables, history: &History, services: &mut [
     }
 }
 
-/// Compares the services, and completes their specs. Takes the credentials out of them, which are not kept in the history.
+/// Compares the services, and completes their specs. Takes the credentials out of them, which are
+/// not kept in the history.
 fn plan_services(
     swarm: Swarm<'_>,
     services: &mut [StackService],

@@ -28,7 +28,8 @@ pub struct Options {
 
 /// Makes `new` the first record of the history, and returns the writes that store the history so.
 ///
-/// The same content as last time is not a new deployment: the last one continues, or runs again. So a request can be repeated.
+/// The same content as last time is not a new deployment: the last one continues, or runs again. So
+/// a request can be repeated.
 pub fn queue(
     swarm: Swarm<'_>,
     history: &mut History,
@@ -136,7 +137,8 @@ fn set_outcome(swarm: Swarm<'_>, deployment: &mut Deployment) {
         .unwrap_or_default();
 }
 
-/// The stack as it is, if no deployment has made it so. It is stored before it is replaced, so that a rollback can return to it.
+/// The stack as it is, if no deployment has made it so. It is stored before it is replaced, so that
+/// a rollback can return to it.
 fn changed_by_others(
     swarm: Swarm<'_>,
     stack: &str,

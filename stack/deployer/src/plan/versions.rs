@@ -1,6 +1,7 @@
 //! Under which name the swarm has a secret or config of the file, or gets it.
 //!
-//! Their content cannot be changed. What has new content becomes a new object, whose name ends in a digest.
+//! Their content cannot be changed. What has new content becomes a new object, whose name ends in a
+//! digest.
 
 use std::{cell::OnceCell, collections::HashMap};
 
@@ -33,7 +34,8 @@ pub struct Version {
     pub action: ChangeAction,
     /// The object that is kept or relabelled, or the newest one with other content.
     old: Option<StoredPayload>,
-    /// Whether the stored secret has neither its data nor a fingerprint, and is taken to be the same.
+    /// Whether the stored secret has neither its data nor a fingerprint, and is taken to be the
+    /// same.
     pub is_unverified: bool,
 }
 
@@ -165,7 +167,8 @@ fn fingerprint_of(payload: &Payload) -> Option<Fingerprint> {
     Fingerprint::parse(payload.labels.get(FINGERPRINT_LABEL)?)
 }
 
-/// `None` if it cannot be told: a client gets no data of secrets, and those of other tools have no fingerprint.
+/// `None` if it cannot be told: a client gets no data of secrets, and those of other tools have no
+/// fingerprint.
 fn has_content(
     stored: &Payload,
     wanted: &Payload,

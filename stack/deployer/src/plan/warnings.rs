@@ -1,4 +1,5 @@
-//! Warns of services that may lose their local data, and of specs that probably do not mean what they say.
+//! Warns of services that may lose their local data, and of specs that probably do not mean what
+//! they say.
 
 use skep_objects::{sticky::may_lose_data, warnings::of_spec};
 use skep_proto::skep::ServiceChange;
@@ -20,7 +21,8 @@ pub fn warnings(swarm: Swarm<'_>, changes: &[ServiceChange]) -> Vec<String> {
         .collect()
 }
 
-/// One warning for all services with local data that get new tasks, which may run on any of several nodes.
+/// One warning for all services with local data that get new tasks, which may run on any of several
+/// nodes.
 fn local_data(swarm: Swarm<'_>, changes: &[ServiceChange]) -> Option<String> {
     let may_move = |change: &&ServiceChange| {
         let old = change.old.as_ref().and_then(|old| old.task.as_ref());

@@ -112,8 +112,8 @@ impl Item {
         self.applied.is_some() && self.state == State::Pending
     }
 
-    /// Brings its state up to date. Returns whether it has made progress. What happens after it has converged is not part of the
-    /// deployment.
+    /// Brings its state up to date. Returns whether it has made progress. What happens after it has
+    /// converged is not part of the deployment.
     pub fn assess(&mut self, swarm: Swarm<'_>, now: Instant) -> bool {
         if !self.is_underway() {
             return false;
@@ -122,7 +122,8 @@ impl Item {
             self.state = State::Failed("the service was removed".into());
             return false;
         };
-        // If the managers have rolled it back earlier, that has brought it to the spec that is wanted now.
+        // If the managers have rolled it back earlier, that has brought it to the spec that is
+        // wanted now.
         let is_kept = self.applied == Some(ChangeAction::Keep);
         let mut progress =
             swarm.progress(service, if is_kept { Operation::Rollback } else { Operation::Update });
@@ -195,7 +196,8 @@ impl Item {
         }
     }
 
-    /// Whether it is a job that runs and has not failed. Such a job may take any time, and is not interrupted.
+    /// Whether it is a job that runs and has not failed. Such a job may take any time, and is not
+    /// interrupted.
     pub fn is_working_job(&self) -> bool {
         let is_working = |progress: &Progress| progress.running > 0 && progress.failures == 0;
         self.is_job() && self.is_underway() && self.progress.as_ref().is_some_and(is_working)

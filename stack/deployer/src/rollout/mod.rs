@@ -1,4 +1,5 @@
-//! The state machine of one deployment: it applies the services in their order, and decides how the deployment ends.
+//! The state machine of one deployment: it applies the services in their order, and decides how the
+//! deployment ends.
 
 mod item;
 mod order;
@@ -24,7 +25,8 @@ use crate::{
 
 /// The default for how long a deployment may make no progress.
 const PROGRESS_DEADLINE: Duration = Duration::from_secs(600);
-/// How long a service may be in trouble while a later deployment waits. That one is probably the fix.
+/// How long a service may be in trouble while a later deployment waits. That one is probably the
+/// fix.
 const TROUBLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most names of pruned services that are stored.
 const REMOVED_MAX: usize = 10_000;
@@ -61,7 +63,8 @@ pub fn finished(
 }
 
 impl Rollout {
-    /// Starts or continues a deployment. Fails if the swarm has changed so that its content no longer fits.
+    /// Starts or continues a deployment. Fails if the swarm has changed so that its content no
+    /// longer fits.
     pub fn new(
         swarm: Swarm<'_>,
         deployment: &Deployment,
@@ -85,8 +88,9 @@ impl Rollout {
         self.refusal = Some(why);
     }
 
-    /// Adds the next writes to `writes`, and records them and the progress in `deployment`, which must be stored after them.
-    /// `successor` is the number of a later deployment that waits. Returns the outcome when the deployment has ended.
+    /// Adds the next writes to `writes`, and records them and the progress in `deployment`, which
+    /// must be stored after them. `successor` is the number of a later deployment that waits.
+    /// Returns the outcome when the deployment has ended.
     pub fn step(
         &mut self,
         swarm: Swarm<'_>,
@@ -248,7 +252,8 @@ fn failed(error: String) -> Outcome {
     Outcome { state: DeploymentState::Failed, error }
 }
 
-/// Whether no other service has a port of the item. One that waits for the item is updated to give the port up.
+/// Whether no other service has a port of the item. One that waits for the item is updated to give
+/// the port up.
 fn ports_are_free(swarm: Swarm<'_>, item: &Item, writes: &mut Vec<Write>) -> bool {
     let mut are_free = true;
     for holder in &item.port_holders {

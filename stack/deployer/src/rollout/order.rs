@@ -1,4 +1,5 @@
-//! What each service of a rollout waits for: its dependencies, and the services that have its ports.
+//! What each service of a rollout waits for: its dependencies, and the services that have its
+//! ports.
 
 use std::collections::{HashMap, HashSet};
 
@@ -46,7 +47,8 @@ pub fn items(deployment: &Deployment, content: &StackContent) -> Result<Vec<Item
     Ok(items)
 }
 
-/// Lets services wait for those that have their ports. `moves` has the names of the next and the present service of each port.
+/// Lets services wait for those that have their ports. `moves` has the names of the next and the
+/// present service of each port.
 pub fn add_port_moves(items: &mut [Item], moves: &[(&str, &str)]) {
     let positions: HashMap<String, usize> =
         items.iter().enumerate().map(|(at, item)| (item.name().to_owned(), at)).collect();

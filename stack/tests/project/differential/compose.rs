@@ -42,7 +42,8 @@ impl Compose {
         command
     }
 
-    /// The view or the error of each case. Reads them as includes of one project, and bisects if that fails.
+    /// The view or the error of each case. Reads them as includes of one project, and bisects if
+    /// that fails.
     pub fn read(&self, cases: &[&SavedCase]) -> Vec<Result<Value, Rejected>> {
         let file = match cases {
             [case] => case.file.clone(),

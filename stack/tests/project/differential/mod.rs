@@ -1,5 +1,5 @@
-//! Gives generated YAML and `.env` files to `docker compose config` and to Skep, and compares which files they accept,
-//! the values that they read, and the unset variables that they warn of.
+//! Gives generated YAML and `.env` files to `docker compose config` and to Skep, and compares which
+//! files they accept, the values that they read, and the unset variables that they warn of.
 //!
 //! `SKEP_COMPOSE_SEEDS=N` runs N rounds instead of one, and checks all rejected cases.
 

@@ -1,4 +1,5 @@
-//! Generates YAML spellings: scalars in all styles, flow and block collections, anchors and merge keys.
+//! Generates YAML spellings: scalars in all styles, flow and block collections, anchors and merge
+//! keys.
 
 use super::case::{Case, Random};
 

@@ -5,8 +5,8 @@ const ALL: &str = "ALL";
 /// Forgets what the service added or dropped before.
 const RESET: &str = "RESET";
 
-/// Changes what a service adds and drops. Adding what it dropped only undoes that, and the other way round; what is
-/// named in both is added.
+/// Changes what a service adds and drops. Adding what it dropped only undoes that, and the other
+/// way round; what is named in both is added.
 pub fn apply(add: &[String], drop: &[String], added: &mut Vec<String>, dropped: &mut Vec<String>) {
     let (add, drop) = (normal(add), normal(drop));
     if add.iter().any(|c| c == RESET) {

@@ -72,7 +72,8 @@ impl ListChanges {
         self.label.apply_to_map(&mut annotations.labels);
         self.apply_to_ports(&mut spec.endpoint);
 
-        // Where old clients put a service's networks; the managers look there only while the task names none.
+        // Where old clients put a service's networks; the managers look there only while the task
+        // names none.
         let networks_of_service = spec.networks.clone();
         let task = spec.task.get_or_insert_default();
         if !self.constraint.is_empty() || !self.placement_pref.is_empty() {

@@ -8,7 +8,8 @@ use std::{
 use skep_ctl_base::{errors::Failure, input};
 use skep_input::{InvalidLine, InvalidValue, assignment, assignments};
 
-/// A variable from its text; a name alone takes the value that it has here, and stays alone if it has none.
+/// A variable from its text; a name alone takes the value that it has here, and stays alone if it
+/// has none.
 pub fn variable(text: &str) -> Result<String, InvalidValue> {
     assignment(text, &value_here)
 }

@@ -1,8 +1,8 @@
 //! The parts of a spec that hold several values: environment, labels, mounts, ports and the like.
 //!
-//! `service create` names values to add, `service update` values to add and values to remove; here both are one change.
-//! What is removed goes first, so that an option can replace a value by removing and adding it. Removing what is not there
-//! does nothing, as in Docker.
+//! `service create` names values to add, `service update` values to add and values to remove; here
+//! both are one change. What is removed goes first, so that an option can replace a value by
+//! removing and adding it. Removing what is not there does nothing, as in Docker.
 
 mod capabilities;
 mod changes;

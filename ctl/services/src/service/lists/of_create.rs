@@ -71,7 +71,8 @@ pub struct CreateLists {
     /// Placement preference: spread=node.labels.KEY
     #[arg(long, value_name = "SPREAD", value_parser = values::placement_preference, help_heading = "Placement")]
     placement_pref: Vec<PlacementPreference>,
-    /// Publish a port or range: TARGET, PUBLISHED:TARGET[/udp] or published=…,target=…,protocol=…,mode=ingress|host
+    /// Publish a port or range: TARGET, PUBLISHED:TARGET[/udp] or
+    /// published=…,target=…,protocol=…,mode=ingress|host
     #[arg(short, long, value_name = "PORT", value_parser = ports::parse, display_order = 6)]
     publish: Vec<Published>,
     /// Provide a secret: NAME or source=NAME,target=PATH,mode=0400

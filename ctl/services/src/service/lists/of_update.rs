@@ -108,7 +108,8 @@ pub struct UpdateLists {
     /// Remove a placement preference
     #[arg(long, value_name = "SPREAD", value_parser = values::old_preference, help_heading = "Placement")]
     placement_pref_rm: Vec<PlacementPreference>,
-    /// Publish a port or range: TARGET, PUBLISHED:TARGET[/udp] or published=…,target=…,protocol=…,mode=ingress|host
+    /// Publish a port or range: TARGET, PUBLISHED:TARGET[/udp] or
+    /// published=…,target=…,protocol=…,mode=ingress|host
     #[arg(long, value_name = "PORT", value_parser = ports::parse, display_order = 6)]
     publish_add: Vec<Published>,
     /// Remove a published port by its target: TARGET or TARGET/udp

@@ -1,6 +1,7 @@
 //! Secrets, configs and networks that a service uses, as the operator names them.
 //!
-//! What is added and what is removed is looked up in the same way: by id, by name, by the beginning of an id.
+//! What is added and what is removed is looked up in the same way: by id, by name, by the beginning
+//! of an id.
 
 use std::collections::HashMap;
 
@@ -73,7 +74,8 @@ pub fn file_reference(text: &str) -> Result<FileReference, InvalidValue> {
     Ok(FileReference { source, file, ambiguous_mode })
 }
 
-/// A network from its text: a name alone, or `name=…,alias=…,driver-opt=KEY=VALUE`. What is named is looked up later.
+/// A network from its text: a name alone, or `name=…,alias=…,driver-opt=KEY=VALUE`. What is named
+/// is looked up later.
 pub fn network(text: &str) -> Result<NetworkAttachmentConfig, InvalidValue> {
     let mut attachment = NetworkAttachmentConfig::default();
     if !text.contains(['=', ',']) {
@@ -115,7 +117,8 @@ pub struct Object {
 /// The objects of one kind, by what an operator called them.
 pub type Objects = HashMap<String, Object>;
 
-/// Looks up what is to be added, which has to be there, and what is to be removed, which need not be.
+/// Looks up what is to be added, which has to be there, and what is to be removed, which need not
+/// be.
 pub async fn look_up<S: Stored>(
     connection: &Connection,
     added: impl Iterator<Item = &String>,
@@ -148,7 +151,8 @@ fn is_removed(objects: &Objects, removed: &[String], id: &str, name: &str) -> bo
     })
 }
 
-/// The file that a container gets, under the object's name unless told otherwise. Two objects with the same file are an error.
+/// The file that a container gets, under the object's name unless told otherwise. Two objects with
+/// the same file are an error.
 fn file_of(
     given: &FileReference,
     object: &Object,
@@ -226,7 +230,8 @@ pub fn networks(
     Ok(())
 }
 
-/// Takes the credentials of the container's user from a config, which is no file in the container then.
+/// Takes the credentials of the container's user from a config, which is no file in the container
+/// then.
 pub fn credentials(
     objects: &Objects,
     given: &str,

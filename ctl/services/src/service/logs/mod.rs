@@ -1,7 +1,8 @@
 //! `skep service logs`: what containers wrote, from all nodes that have it.
 //!
-//! A part that cannot be had (its node is down, its task has no node) is named on the standard error when everything else
-//! is printed, and the command then ends with exit code 1: a script must not take a part for the whole.
+//! A part that cannot be had (its node is down, its task has no node) is named on the standard
+//! error when everything else is printed, and the command then ends with exit code 1: a script must
+//! not take a part for the whole.
 
 mod label;
 
@@ -178,7 +179,8 @@ fn with_names(text: &str, labels: &Option<Labels>) -> String {
     labels.as_ref().map_or_else(|| text.to_owned(), |labels| labels.with_names(text))
 }
 
-/// The wire counts from the end by negative numbers, one further: -1 is no line, -2 the last one; 0 is all.
+/// The wire counts from the end by negative numbers, one further: -1 is no line, -2 the last one; 0
+/// is all.
 fn tail(text: &str) -> Result<i64, InvalidValue> {
     if text == "all" {
         return Ok(0);

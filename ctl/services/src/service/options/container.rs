@@ -17,7 +17,8 @@ use super::super::parse::{boolean, command_words, is_absolute};
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Container")]
 pub struct ContainerOptions {
-    /// Credential spec of a managed service account (Windows): file://NAME, registry://NAME or config://NAME
+    /// Credential spec of a managed service account (Windows): file://NAME, registry://NAME or
+    /// config://NAME
     #[arg(long, value_name = "SPEC", value_parser = credential_spec)]
     credential_spec: Option<Source>,
     /// Override the entrypoint of the image; '' for the default
@@ -62,7 +63,8 @@ enum Isolation {
     Hyperv,
 }
 
-/// A command line cut into words; a type of its own, since clap takes a `Vec` for an option given several times.
+/// A command line cut into words; a type of its own, since clap takes a `Vec` for an option given
+/// several times.
 #[derive(Clone, Debug)]
 pub struct CommandLine(pub Vec<String>);
 

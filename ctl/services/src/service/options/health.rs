@@ -82,7 +82,8 @@ impl HealthOptions {
     }
 }
 
-/// The check as engines take it: a command for the container's shell, or the JSON list that image files and compose files have.
+/// The check as engines take it: a command for the container's shell, or the JSON list that image
+/// files and compose files have.
 fn test(command: &str) -> Result<Vec<String>, Failure> {
     if !command.trim_start().starts_with("[\"") {
         return Ok(vec!["CMD-SHELL".into(), command.into()]);

@@ -19,7 +19,8 @@ pub struct LoggingOptions {
 }
 
 impl LoggingOptions {
-    /// Writes what was given into `task`. The driver and its options go together: both are replaced.
+    /// Writes what was given into `task`. The driver and its options go together: both are
+    /// replaced.
     pub(crate) fn apply(&self, task: &mut TaskSpec) -> Result<(), Failure> {
         match self.log_driver.as_deref() {
             None if self.log_opt.is_empty() => {}

@@ -1,8 +1,9 @@
-//! The options that `service create` and `service update` share: each sets one value of the spec, whatever was there.
+//! The options that `service create` and `service update` share: each sets one value of the spec,
+//! whatever was there.
 //!
-//! One file per part of the spec. Each group writes into a spec that exists already, an empty one for a service that is to
-//! be created, and touches nothing that its options do not name. Options that hold several values, which are added and
-//! removed one by one, are in `lists`.
+//! One file per part of the spec. Each group writes into a spec that exists already, an empty one
+//! for a service that is to be created, and touches nothing that its options do not name. Options
+//! that hold several values, which are added and removed one by one, are in `lists`.
 
 mod container;
 mod health;

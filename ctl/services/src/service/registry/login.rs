@@ -20,7 +20,8 @@ use skep_shapes::image::{DOCKER_HUB_LOGIN, ImageReference};
 use tokio::task::JoinError;
 use zeroize::Zeroizing;
 
-/// Long enough to confirm a keychain's prompt, and short enough that a helper cannot block a script.
+/// Long enough to confirm a keychain's prompt, and short enough that a helper cannot block a
+/// script.
 const HELPER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The user name with which a helper marks its secret as an identity token.
 const TOKEN_USER: &str = "<token>";

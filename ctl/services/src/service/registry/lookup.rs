@@ -39,7 +39,8 @@ pub enum LookupError {
 /// The result of a lookup, or the cause of its failure.
 pub type Lookup = Result<Pinned, LookupError>;
 
-/// Looks up each image. Invalid references are left out: the manager rejects them with its own error.
+/// Looks up each image. Invalid references are left out: the manager rejects them with its own
+/// error.
 pub async fn look_up(images: BTreeSet<&str>) -> BTreeMap<String, Lookup> {
     let mut by_registry: BTreeMap<&str, Vec<(&str, ImageReference)>> = BTreeMap::new();
     for name in images {
@@ -88,7 +89,8 @@ async fn in_registry(
 
 fn pinned(name: &str, image: &ImageReference, found: Distribution) -> Pinned {
     let platforms = found.platforms.into_iter().flatten().map(|platform| {
-        // Images say `arm` where nodes say `armv7l` or similar, so Docker's CLI accepts any architecture for them.
+        // Images say `arm` where nodes say `armv7l` or similar, so Docker's CLI accepts any
+        // architecture for them.
         let is_arm = platform.architecture.eq_ignore_ascii_case("arm");
         let architecture = if is_arm { String::new() } else { platform.architecture };
         Platform { architecture, os: platform.os }

@@ -1,7 +1,8 @@
 //! Runs deployments in this process, while a stock or older manager leads.
 //!
-//! It is the leader's code on listed objects, and it stores the same resources. So deployments of several commands still take
-//! turns, and a leader that knows them continues where a command has stopped.
+//! It is the leader's code on listed objects, and it stores the same resources. So deployments of
+//! several commands still take turns, and a leader that knows them continues where a command has
+//! stopped.
 
 pub mod read;
 mod write;
@@ -157,8 +158,8 @@ fn failure(write: &Write, status: Status) -> Failure {
     Failure::call(write.describe())(status)
 }
 
-/// Finds out whether a secret without a fingerprint has the data of the file, and fills in data that compares accordingly.
-/// Managers give no data away, but accept an update only with the same.
+/// Finds out whether a secret without a fingerprint has the data of the file, and fills in data
+/// that compares accordingly. Managers give no data away, but accept an update only with the same.
 async fn compare_secret(
     connection: &Connection,
     secret: &mut Secret,

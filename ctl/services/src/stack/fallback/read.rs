@@ -38,7 +38,8 @@ impl Listed {
         Ok(listed)
     }
 
-    /// Lists again what may have changed. The deployments come first, so that nothing else is older than they are.
+    /// Lists again what may have changed. The deployments come first, so that nothing else is older
+    /// than they are.
     pub async fn refresh(&mut self, connection: &Connection, stack: &str) -> Result<(), Failure> {
         let deployments = resources::<Deployment>(connection, stack).await?;
         let (objects, all) = (&mut self.objects, Selection::default);

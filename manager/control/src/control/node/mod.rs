@@ -1,4 +1,5 @@
-//! Nodes: listing them with what the raft group knows of them, changing what an operator may ask of them, removing them.
+//! Nodes: listing them with what the raft group knows of them, changing what an operator may ask of
+//! them, removing them.
 
 mod remove;
 
@@ -36,8 +37,8 @@ pub(super) async fn get(
     Ok(GetNodeResponse { node: Some(node) })
 }
 
-/// The nodes that pass the filters. `labels` are the engine's, `node_labels` the operator's; the role is the one that the
-/// node has, not the desired one.
+/// The nodes that pass the filters. `labels` are the engine's, `node_labels` the operator's; the
+/// role is the one that the node has, not the desired one.
 pub(super) async fn list(
     control: &ControlService,
     request: ListNodesRequest,
@@ -63,8 +64,8 @@ pub(super) async fn list(
     Ok(nodes.map(|nodes| ListNodesResponse { nodes }))
 }
 
-/// Replaces a node's spec. A demotion is refused when it would take the cluster's last manager or its quorum; the role
-/// itself follows later.
+/// Replaces a node's spec. A demotion is refused when it would take the cluster's last manager or
+/// its quorum; the role itself follows later.
 pub(super) async fn update(
     control: &ControlService,
     request: UpdateNodeRequest,
@@ -103,8 +104,8 @@ fn promotable(group: &dyn RaftGroup, node: &Node) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// A node that is no member of the raft group takes nothing away from it: its promotion is taken back before it took effect, or
-/// it is out already.
+/// A node that is no member of the raft group takes nothing away from it: its promotion is taken
+/// back before it took effect, or it is out already.
 fn demotable(tx: &Tx, group: &dyn RaftGroup, id: &str) -> Result<(), ControlError> {
     let members = group.members();
     let Some(member) = members.iter().find(|member| member.node_id == id) else { return Ok(()) };
@@ -126,8 +127,8 @@ fn demotable(tx: &Tx, group: &dyn RaftGroup, id: &str) -> Result<(), ControlErro
     })
 }
 
-/// The members of the raft group by node id. A node has no status as a manager before it votes: clients count on those that
-/// have one.
+/// The members of the raft group by node id. A node has no status as a manager before it votes:
+/// clients count on those that have one.
 fn members(group: &dyn RaftGroup) -> HashMap<String, MemberState> {
     let members = group.members().into_iter().filter(|member| !member.learner);
     members.map(|member| (member.node_id.clone(), member)).collect()

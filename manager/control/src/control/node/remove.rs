@@ -1,4 +1,5 @@
-//! Removing a node: it is shut out, its tasks are given up and it is deleted, all in one transaction.
+//! Removing a node: it is shut out, its tasks are given up and it is deleted, all in one
+//! transaction.
 
 use skep_ca::certificate::Certificate;
 use skep_objects::cluster;
@@ -15,7 +16,8 @@ use skep_store::{By, Refusal, Tx};
 
 use super::super::{ControlService, errors::ControlError, id_of, wanted};
 
-/// How long an entry of the blacklist outlives the certificate that it shuts out, in seconds: clocks may differ.
+/// How long an entry of the blacklist outlives the certificate that it shuts out, in seconds:
+/// clocks may differ.
 const BLACKLIST_GRACE_SECONDS: i64 = 7 * 24 * 60 * 60;
 
 /// Removes a node that is no manager any more, and is down or removed by force.
@@ -69,7 +71,8 @@ fn removable(
     id_of(&**node)
 }
 
-/// Puts the node's certificate on the blacklist until it has run out, and takes off those that have.
+/// Puts the node's certificate on the blacklist until it has run out, and takes off those that
+/// have.
 fn shut_out(tx: &mut Tx, id: &NodeId) -> Result<(), ControlError> {
     let expiry =
         tx.get::<Node>(id).and_then(|node| certificate_expiry(node)).or(Some(cluster::NEVER));
@@ -85,13 +88,15 @@ fn shut_out(tx: &mut Tx, id: &NodeId) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// When the node's last certificate runs out; none if there is none that can be read, and then it stays shut out for ever.
+/// When the node's last certificate runs out; none if there is none that can be read, and then it
+/// stays shut out for ever.
 fn certificate_expiry(node: &Node) -> Option<Timestamp> {
     let chain = Certificate::from_pem(&node.certificate.as_ref()?.certificate).ok()?;
     Some(Timestamp::from(chain.first()?.not_after))
 }
 
-/// Takes entries off the blacklist whose certificates ran out long enough ago. Entries without an expiry stay.
+/// Takes entries off the blacklist whose certificates ran out long enough ago. Entries without an
+/// expiry stay.
 pub(in super::super) fn purge_blacklist(cluster: &mut Cluster, now: Timestamp) {
     cluster.blacklisted_certificates.retain(|_, entry| {
         entry

@@ -14,7 +14,8 @@ use skep_store::Tables;
 
 use super::super::errors::ControlError;
 
-/// Sets the job status of a service that is created, or replaces `old`. That starts a run of a job, unless it has a schedule.
+/// Sets the job status of a service that is created, or replaces `old`. That starts a run of a job,
+/// unless it has a schedule.
 pub(super) fn set_status(
     tables: &Tables,
     old: Option<&Service>,

@@ -1,4 +1,5 @@
-//! Services as stored objects: what was asked for, and how to get back to what was asked for before.
+//! Services as stored objects: what was asked for, and how to get back to what was asked for
+//! before.
 
 mod defaults;
 mod jobs;
@@ -136,8 +137,9 @@ pub fn delete(tx: &mut Tx, id: &str) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// The spec fits what is there: its references exist, its ports are free, and the network for them is there. Asked inside
-/// of the transaction that writes the service, so that of two that want one port only one gets it.
+/// The spec fits what is there: its references exist, its ports are free, and the network for them
+/// is there. Asked inside of the transaction that writes the service, so that of two that want one
+/// port only one gets it.
 fn fits(tables: &Tables, spec: &ServiceSpec, id: &str) -> Result<(), ControlError> {
     has_what_it_needs(tables, spec)?;
     ports::free(tables, spec, id)

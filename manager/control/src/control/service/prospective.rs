@@ -15,8 +15,8 @@ use super::{
 /// Stands for the id that a service would get. Ids that are given out are longer.
 const NO_ID: &str = "planned";
 
-/// What would be stored. An empty id stands for a service to be created; a version, when there is one, must be that of the
-/// stored service.
+/// What would be stored. An empty id stands for a service to be created; a version, when there is
+/// one, must be that of the stored service.
 pub fn prospective(
     tables: &Tables,
     service_id: &str,

@@ -13,12 +13,12 @@ use super::super::errors::ControlError;
 /// As many missing objects are named in a text; more would not help who reads it.
 const MISSING_NAMED_MAX: usize = 5;
 
-/// The most that a task takes: one that ends and the one that takes its place are written together. The rest is for what else a
-/// task carries, its ports and its status above all.
+/// The most that a task takes: one that ends and the one that takes its place are written together.
+/// The rest is for what else a task carries, its ports and its status above all.
 const TASK_BYTES_MAX: usize = PROPOSAL_BYTES_MAX / 2 - (96 << 10);
 
-/// Secrets, configs and networks exist, and no network is the ingress network. SwarmKit lets networks through that are not
-/// there: the tasks then wait for ever.
+/// Secrets, configs and networks exist, and no network is the ingress network. SwarmKit lets
+/// networks through that are not there: the tasks then wait for ever.
 pub(super) fn exist(tables: &Tables, spec: &ServiceSpec) -> Result<(), ControlError> {
     let Some(task) = &spec.task else { return Ok(()) };
     let mut bytes = task.encoded_len();

@@ -58,7 +58,8 @@ fn count_tasks(tables: &Tables, id: &str, may_be_lost: bool) -> ServiceStatus {
     let Some(service) = tables.get_text::<Service>(id) else { return status };
     let Ok(typed) = id.parse::<ServiceId>() else { return status };
     let mode = service.spec.as_ref().and_then(|spec| spec.mode.as_ref());
-    // Where the number follows from the nodes, those count that have a task which is wanted, and those that will get one.
+    // Where the number follows from the nodes, those count that have a task which is wanted, and
+    // those that will get one.
     let wanted_state = match mode {
         Some(Mode::Replicated(replicated)) => {
             status.desired_tasks = replicated.replicas;

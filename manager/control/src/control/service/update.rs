@@ -23,8 +23,8 @@ use skep_store::Tx;
 
 use super::super::{ControlService, at_version, errors::ControlError, validate, wanted};
 
-/// Replaces a service's spec and keeps the one that it had, or swaps the two. Each update of a job without a schedule
-/// is a new run of it.
+/// Replaces a service's spec and keeps the one that it had, or swaps the two. Each update of a job
+/// without a schedule is a new run of it.
 pub(in super::super) async fn update(
     control: &ControlService,
     request: UpdateServiceRequest,
@@ -77,7 +77,8 @@ pub fn replace(
     store(tx, &old, service, canary)
 }
 
-/// Gives a service a valid spec that it has had before. That needs no canaries, and the service stays sticky.
+/// Gives a service a valid spec that it has had before. That needs no canaries, and the service
+/// stays sticky.
 pub fn revert(tx: &mut Tx, old: Service, spec: &ServiceSpec) -> Result<Arc<Service>, ControlError> {
     let mut service = advanced(&old, spec)?;
     keep_sticky(&mut service);
@@ -113,7 +114,8 @@ fn allowed(own: &ServiceSpec, given: &ServiceSpec) -> Result<(), ControlError> {
     };
     let name =
         |spec: &ServiceSpec| spec.annotations.as_ref().map(|a| a.name.clone()).unwrap_or_default();
-    // Moving the networks from the old field to the task's is the one change that the old field may see.
+    // Moving the networks from the old field to the task's is the one change that the old field may
+    // see.
     if !given.networks.is_empty()
         && given.networks != own.networks
         && task_networks(given) == task_networks(own)
@@ -133,8 +135,8 @@ fn allowed(own: &ServiceSpec, given: &ServiceSpec) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// The service with its next spec. The version of that is the one of the service that the client saw: it tells tasks of this
-/// spec from older ones.
+/// The service with its next spec. The version of that is the one of the service that the client
+/// saw: it tells tasks of this spec from older ones.
 pub(super) fn advanced(old: &Service, spec: &ServiceSpec) -> Result<Service, ControlError> {
     allowed(&old.spec.clone().unwrap_or_default(), spec)?;
     let mut spec = spec.clone();

@@ -1,4 +1,5 @@
-//! Bad specs of everything that is not a service: for each rule the code and the text, and nothing left behind.
+//! Bad specs of everything that is not a service: for each rule the code and the text, and nothing
+//! left behind.
 
 use skep_proto::{
     prost_types::Duration as WireDuration,

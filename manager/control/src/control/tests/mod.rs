@@ -1,5 +1,5 @@
-//! The Control service over a store that leads alone, as a client calls it. Every refusal is held against its code and
-//! text, and must leave the store as it was.
+//! The Control service over a store that leads alone, as a client calls it. Every refusal is held
+//! against its code and text, and must leave the store as it was.
 
 mod absurd;
 mod bad_objects;
@@ -91,7 +91,8 @@ macro_rules! done {
 }
 use done;
 
-/// Calls a method of the service, which must refuse and leave nothing behind, and gives code and text.
+/// Calls a method of the service, which must refuse and leave nothing behind, and gives code and
+/// text.
 macro_rules! refused {
     ($harness:expr, $method:ident, $request:expr) => {{
         let before = $harness.version();
@@ -151,7 +152,8 @@ fn cluster() -> Cluster {
     }
 }
 
-/// Answers every change of the CA config alike: with the present root, unless the test says otherwise.
+/// Answers every change of the CA config alike: with the present root, unless the test says
+/// otherwise.
 #[derive(Default)]
 struct FakeCa {
     answer: Mutex<Option<Result<RootCa, CaChangeError>>>,

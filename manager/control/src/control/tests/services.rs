@@ -236,7 +236,8 @@ async fn statuses_count_tasks() {
     task.placement.get_or_insert_default().constraints = vec!["node.id!=other".into()];
     h.put(global).await;
     h.put(with_mode("global-job", Mode::GlobalJob(GlobalJob {}))).await;
-    // One has no task yet, one keeps its own though it gets no new ones, one is down, and one is not meant by "global".
+    // One has no task yet, one keeps its own though it gets no new ones, one is down, and one is
+    // not meant by "global".
     for (id, state, availability) in [
         ("new", State::Ready, Availability::Active),
         ("runs", State::Ready, Availability::Active),

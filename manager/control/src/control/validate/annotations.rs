@@ -11,8 +11,8 @@ const DNS_NAME_MAX: usize = 63;
 const FILE_NAME_MAX: usize = 64;
 /// The longest name of an object that has no rule of its own.
 const NAME_MAX: usize = 255;
-/// Labels and index entries of one object together. Above this they are data, which belongs in a config; and a config of
-/// the largest size must still fit a raft entry with them.
+/// Labels and index entries of one object together. Above this they are data, which belongs in a
+/// config; and a config of the largest size must still fit a raft entry with them.
 const ANNOTATIONS_BYTES_MAX: usize = 128 * 1024;
 
 /// Annotations whose name becomes a DNS name: of services, networks and volumes.

@@ -20,7 +20,8 @@ use super::{
 };
 use crate::prometheus;
 
-/// Nodes renew at half of a certificate's life; shorter ones would keep the signer busy and outlive no outage.
+/// Nodes renew at half of a certificate's life; shorter ones would keep the signer busy and outlive
+/// no outage.
 const CERTIFICATE_EXPIRY_MIN: Duration = Duration::from_secs(60 * 60);
 /// Every manager reads the cluster object on many paths.
 const CLUSTER_SPEC_BYTES_MAX: usize = 256 * 1024;

@@ -4,7 +4,8 @@ use skep_scheduler::placement::Constraints;
 
 use super::{Checked, Invalid, ensure};
 
-/// Each node is held against each constraint whenever the service's tasks look for nodes. Nobody writes as many by hand.
+/// Each node is held against each constraint whenever the service's tasks look for nodes. Nobody
+/// writes as many by hand.
 const CONSTRAINTS_MAX: usize = 1_000;
 
 /// The constraints of one task. A key that no node has is not an error: then no node matches.

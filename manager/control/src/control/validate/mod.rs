@@ -1,8 +1,9 @@
 //! What a spec must look like before it may enter the store.
 //!
-//! Pure functions from a spec to its first fault: no store, no clock, no network. Whether the things that a spec refers
-//! to exist is asked inside the transaction that writes it, not here. The texts say which part of the spec is wrong and
-//! what to write instead; what they quote of the input is cut short ([`shown`](skep_objects::quote::shown)).
+//! Pure functions from a spec to its first fault: no store, no clock, no network. Whether the
+//! things that a spec refers to exist is asked inside the transaction that writes it, not here. The
+//! texts say which part of the spec is wrong and what to write instead; what they quote of the
+//! input is cut short ([`shown`](skep_objects::quote::shown)).
 
 mod annotations;
 mod cluster;

@@ -6,7 +6,8 @@ use skep_proto::swarmkit::{
 
 use super::{Checked, ensure, refuse};
 
-/// The least CPU that can be asked for, in billionths of a CPU: below it the kernel's quota is meaningless.
+/// The least CPU that can be asked for, in billionths of a CPU: below it the kernel's quota is
+/// meaningless.
 const NANO_CPUS_MIN: i64 = 1_000_000;
 /// The least memory that can be asked for, in bytes: a container does not start with less.
 const MEMORY_BYTES_MIN: i64 = 4 * 1024 * 1024;

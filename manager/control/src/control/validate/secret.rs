@@ -40,14 +40,16 @@ pub fn config_spec(spec: &Option<ConfigSpec>) -> Checked<&ConfigSpec> {
     Ok(spec)
 }
 
-/// The spec of a secret whose labels are to change; the data may be left out. The name is compared with the present one.
+/// The spec of a secret whose labels are to change; the data may be left out. The name is compared
+/// with the present one.
 pub fn secret_labels(spec: &Option<SecretSpec>) -> Checked<&SecretSpec> {
     let spec = required(spec, "the secret's spec")?;
     unnamed(spec.annotations.as_ref(), "secret")?;
     Ok(spec)
 }
 
-/// The spec of a config whose labels are to change; the data may be left out. The name is compared with the present one.
+/// The spec of a config whose labels are to change; the data may be left out. The name is compared
+/// with the present one.
 pub fn config_labels(spec: &Option<ConfigSpec>) -> Checked<&ConfigSpec> {
     let spec = required(spec, "the config's spec")?;
     unnamed(spec.annotations.as_ref(), "config")?;

@@ -8,8 +8,8 @@ use super::{
     task, update::update_config,
 };
 
-/// The most tasks of one service. A cluster is built for some hundred thousand tasks; a slip of the finger (or a -1
-/// that became 2^64 - 1) must not fill the managers' memory.
+/// The most tasks of one service. A cluster is built for some hundred thousand tasks; a slip of the
+/// finger (or a -1 that became 2^64 - 1) must not fill the managers' memory.
 const TASKS_MAX: u64 = 1_000_000;
 
 /// The spec of a service.

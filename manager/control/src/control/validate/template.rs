@@ -1,8 +1,9 @@
 //! Templates in the hostname, the environment and the mounts of a container.
 //!
-//! Agents expand them with Go's `text/template`. This reads the same language: what Go reads is accepted, and what can
-//! never be expanded (a syntax error, a function or variable that does not exist, a field that the context does not
-//! have) is refused before a task fails on it. Nothing is evaluated, so a template that fails on its values alone passes.
+//! Agents expand them with Go's `text/template`. This reads the same language: what Go reads is
+//! accepted, and what can never be expanded (a syntax error, a function or variable that does not
+//! exist, a field that the context does not have) is refused before a task fails on it. Nothing is
+//! evaluated, so a template that fails on its values alone passes.
 
 use skep_objects::quote::shown;
 use skep_proto::swarmkit::Driver;
@@ -48,7 +49,8 @@ pub(super) fn expandable(template: &str, what: &str) -> Checked {
     })
 }
 
-/// The data of a secret or config, when it is a template. The text quotes nothing of it: it may be secret.
+/// The data of a secret or config, when it is a template. The text quotes nothing of it: it may be
+/// secret.
 pub(super) fn expandable_payload(data: &[u8], templating: Option<&Driver>, what: &str) -> Checked {
     let Some(templating) = templating else { return Ok(()) };
     ensure(templating.name == GOLANG, || {
@@ -57,7 +59,8 @@ pub(super) fn expandable_payload(data: &[u8], templating: Option<&Driver>, what:
             shown(&templating.name)
         )
     })?;
-    // Bytes that are no text stand outside of actions, where anything may stand, or are refused by the agent.
+    // Bytes that are no text stand outside of actions, where anything may stand, or are refused by
+    // the agent.
     let Ok(template) = std::str::from_utf8(data) else { return Ok(()) };
     parse(template, &Usage::Payload).map(drop).map_err(|Error { at, .. }| {
         let at = character(data, at);

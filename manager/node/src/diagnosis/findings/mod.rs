@@ -1,6 +1,7 @@
 //! What is wrong, as pure functions of the managers' reports and the stored objects.
 //!
-//! Each check says what it found, or that nothing is wrong. It says nothing at all where it does not apply.
+//! Each check says what it found, or that nothing is wrong. It says nothing at all where it does
+//! not apply.
 
 mod certificates;
 mod clocks;

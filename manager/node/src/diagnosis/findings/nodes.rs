@@ -41,7 +41,8 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
         let what = format!("{} not ready: {}", are(down.len()), shown(&down));
         let advice = "Start them. If they are gone for good, remove them:";
         let remove = down.iter().map(|node| command(["skep", "node", "rm", &node.id]));
-        // A drained node is down for maintenance, and one that is unknown is probably about to register.
+        // A drained node is down for maintenance, and one that is unknown is probably about to
+        // register.
         let is_expected = |node: &&Node| {
             node.spec.as_ref().is_some_and(|spec| spec.availability() == Availability::Drain)
                 || node.status.as_ref().is_none_or(|status| status.state() == State::Unknown)

@@ -96,7 +96,8 @@ fn recent_failures<'t>(
             .and_then(|status| SystemTime::try_from(status.applied_at.or(status.timestamp)?).ok());
         at.is_some_and(|at| now.duration_since(at).unwrap_or_default() <= FAILURE_WINDOW)
     };
-    // A container that exits with code 0 and is restarted is a common way to run something regularly.
+    // A container that exits with code 0 and is restarted is a common way to run something
+    // regularly.
     let failed = |task: &&Arc<Task>| {
         has_failed(task)
             && ended_by_itself(task)

@@ -67,7 +67,8 @@ pub fn replicas(facts: &Facts<'_>) -> Vec<Finding> {
     listed.chain(rest).collect()
 }
 
-/// How many tasks of a service run, and how many should, if that is more. Jobs end, so they have no such number.
+/// How many tasks of a service run, and how many should, if that is more. Jobs end, so they have no
+/// such number.
 fn shortfall<'a>(tables: &Tables, service: &'a Service) -> Option<(u64, u64, &'a Service)> {
     let mode = service.spec.as_ref().and_then(|spec| spec.mode.as_ref());
     if matches!(mode, Some(Mode::ReplicatedJob(_) | Mode::GlobalJob(_))) || is_scheduled(service) {

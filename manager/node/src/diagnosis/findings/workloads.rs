@@ -1,4 +1,5 @@
-//! Sticky slots that wait, canaries, scheduled jobs that fail, and specs that probably do not mean what they say.
+//! Sticky slots that wait, canaries, scheduled jobs that fail, and specs that probably do not mean
+//! what they say.
 
 use std::sync::Arc;
 

@@ -24,7 +24,8 @@ pub struct GroupEntry {
 }
 
 impl GroupEntry {
-    /// Joins the group first, if that is how the manager starts. When the future is dropped the leader may still admit it.
+    /// Joins the group first, if that is how the manager starts. When the future is dropped the
+    /// leader may still admit it.
     pub async fn new(
         start: ManagerStart,
         pool: &ChannelPool,

@@ -22,7 +22,8 @@ use crate::node::{
     stock_payloads::StorePayloads,
 };
 
-/// Opens the log. `joins` also checks the space on the disk: a member that cannot have a log would cost the group a vote.
+/// Opens the log. `joins` also checks the space on the disk: a member that cannot have a log would
+/// cost the group a vote.
 pub async fn open_log(
     raft_dir: &Path,
     keyring: &Keyring,

@@ -1,4 +1,5 @@
-//! Connects the parts of a manager: the remote listener first, and once the raft node runs the services and the loops.
+//! Connects the parts of a manager: the remote listener first, and once the raft node runs the
+//! services and the loops.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -36,12 +37,13 @@ use crate::{
 use skep_control::random::RandomSource;
 use skep_services::gossip;
 
-/// How long a manager that ends waits for the last answers of its listener. If the process ended before, a follower could
-/// not tell that the write which it forwarded was refused, and would not take it to the next leader.
+/// How long a manager that ends waits for the last answers of its listener. If the process ended
+/// before, a follower could not tell that the write which it forwarded was refused, and would not
+/// take it to the next leader.
 const LAST_ANSWERS_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The parts of a manager that exist before its raft node. The remote listener is one of them, because the leader dials back
-/// while this manager joins.
+/// The parts of a manager that exist before its raft node. The remote listener is one of them,
+/// because the leader dials back while this manager joins.
 pub struct Frontend {
     pub security: SecurityConfig,
     pub clock: Clock,

@@ -57,7 +57,8 @@ type Source = (String, bytes::Bytes);
 pub struct Providers(Mutex<HashMap<Source, Arc<tokio::sync::Mutex<Cached>>>>);
 
 impl Providers {
-    /// What the provider publishes. It is asked again if that is old, or lacks the key with this ID.
+    /// What the provider publishes. It is asked again if that is old, or lacks the key with this
+    /// ID.
     pub(super) async fn published(
         &self,
         provider: &IdentityProvider,

@@ -1,5 +1,5 @@
-//! OpenID Connect: the authorization code flow with PKCE, and the ID tokens of CI systems. `http` makes the requests, `keys` caches
-//! what a provider publishes, and `id_token` validates.
+//! OpenID Connect: the authorization code flow with PKCE, and the ID tokens of CI systems. `http`
+//! makes the requests, `keys` caches what a provider publishes, and `id_token` validates.
 
 mod http;
 mod id_token;

@@ -1,5 +1,5 @@
-//! A cluster in the hands of a test: a store that leads alone, a clock that stands still until it is moved, and in place of
-//! allocator, scheduler, dispatcher and workers a few rules (`others`).
+//! A cluster in the hands of a test: a store that leads alone, a clock that stands still until it
+//! is moved, and in place of allocator, scheduler, dispatcher and workers a few rules (`others`).
 
 mod others;
 mod specs;
@@ -38,7 +38,8 @@ pub use specs::{image, job, replicated, seconds, set_image, set_label, wire_seco
 use super::watchdog::Watchdog;
 use crate::{canary, record_new_spec, run::Orchestrator, unix_micros::UnixMicros};
 
-/// What time of itself passes while transactions are made, each of which takes a microsecond; added to every wait.
+/// What time of itself passes while transactions are made, each of which takes a microsecond; added
+/// to every wait.
 const SLACK: Duration = Duration::from_millis(10);
 
 /// Rounds in which everything has to come to rest.
@@ -380,7 +381,8 @@ impl World {
     }
 }
 
-/// The time that the clock shows, and a microsecond more for each transaction that was made in it: no two are made at once.
+/// The time that the clock shows, and a microsecond more for each transaction that was made in it:
+/// no two are made at once.
 fn ticking(clock: &Clock) -> skep_store::Clock {
     let clock = clock.clone();
     let last = Mutex::new((clock.now(), 0));

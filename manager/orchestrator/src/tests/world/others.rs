@@ -1,4 +1,5 @@
-//! What stands for allocator, scheduler, dispatcher and workers: each task goes one state further at a time.
+//! What stands for allocator, scheduler, dispatcher and workers: each task goes one state further
+//! at a time.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

@@ -9,7 +9,8 @@ use tokio::time::{Instant, sleep};
 use super::world::*;
 use crate::deployments::with_swarm;
 
-/// A database, its migration, and a web service. The versions swap two ports, rotate a secret and rename a service.
+/// A database, its migration, and a web service. The versions swap two ports, rotate a secret and
+/// rename a service.
 fn release(version: u32) -> DeploymentRequest {
     let image = format!("app:{version}");
     let services = [
@@ -33,7 +34,8 @@ fn images(version: u32) -> Vec<String> {
     ["app", EXITS, "app", "app"].map(|name| format!("{name}:{version}")).into()
 }
 
-/// Runs a controller that makes one write at a time, as a command line does, and at most `count`. Returns how many are left.
+/// Runs a controller that makes one write at a time, as a command line does, and at most `count`.
+/// Returns how many are left.
 async fn run_for(world: &World, mut count: usize) -> usize {
     let mut controller = Controller::new("shop");
     loop {

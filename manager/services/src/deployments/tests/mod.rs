@@ -1,4 +1,5 @@
-//! Deployments with the real store, allocator, orchestrator and scheduler, in virtual time. A loop plays the workers.
+//! Deployments with the real store, allocator, orchestrator and scheduler, in virtual time. A loop
+//! plays the workers.
 
 mod deployers;
 mod faults;

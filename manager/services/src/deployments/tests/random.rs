@@ -11,7 +11,8 @@ use skep_proto::{
 
 use super::world::*;
 
-/// Few names and ports, so that two stacks differ in all ways: ports move and swap, modes change, dependencies turn around.
+/// Few names and ports, so that two stacks differ in all ways: ports move and swap, modes change,
+/// dependencies turn around.
 fn random_stack(rng: &mut StdRng) -> DeploymentRequest {
     let (mut names, mut ports) = (["a", "b", "c", "d", "e"], vec![8001, 8002, 8003]);
     names.shuffle(rng);

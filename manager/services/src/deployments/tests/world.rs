@@ -82,7 +82,8 @@ impl World {
         world
     }
 
-    /// Starts the control loops anew, as the next leader does; without the controller of deployments.
+    /// Starts the control loops anew, as the next leader does; without the controller of
+    /// deployments.
     pub fn restart_loops(&mut self) {
         let (store, clock, allocator) =
             (|| self.store.clone(), || self.clock.clone(), AllocatorStatus::default());
@@ -178,7 +179,8 @@ impl World {
             .collect()
     }
 
-    /// The ID and the spec version of each service, network, secret and config, by kind and name; without the history.
+    /// The ID and the spec version of each service, network, secret and config, by kind and name;
+    /// without the history.
     pub fn objects(&self) -> BTreeMap<String, String> {
         fn add<T: Object>(
             store: &Store,
@@ -254,7 +256,8 @@ fn create_swarm(tx: &mut Tx) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Moves each assigned task one state towards its desired one, and lets the clock follow the virtual time.
+/// Moves each assigned task one state towards its desired one, and lets the clock follow the
+/// virtual time.
 async fn work(store: Store, clock: Clock, starts: Arc<Mutex<BTreeMap<String, usize>>>) {
     const INTERVAL: Duration = Duration::from_millis(200);
     loop {

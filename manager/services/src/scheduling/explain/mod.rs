@@ -1,7 +1,8 @@
 //! Explains why the tasks of a service are not running. A pure function of the stored objects.
 //!
-//! It applies the scheduler's rules to the same objects and does not use the running scheduler, so every up-to-date
-//! manager gives the same answer. It reads every task, because free resources depend on them.
+//! It applies the scheduler's rules to the same objects and does not use the running scheduler, so
+//! every up-to-date manager gives the same answer. It reads every task, because free resources
+//! depend on them.
 
 mod moved;
 mod reach;
@@ -68,7 +69,8 @@ pub fn explain(tables: &Tables, subject: &Subject, now: SystemTime) -> ExplainRe
     }
 }
 
-/// Those that look for a node first, then those that ended badly, those under way, and those that run or are done.
+/// Those that look for a node first, then those that ended badly, those under way, and those that
+/// run or are done.
 fn urgency(task: &Task) -> u8 {
     match state(task) {
         state if state <= TaskState::Pending as i32 => 0,
@@ -86,7 +88,8 @@ struct Explained<'a> {
     placements: Vec<PlacementExplanation>,
     /// Where in `placements` tasks of a group with this node, or without one, are explained.
     seen: HashMap<(GroupKey, Option<NodeIndex>), u32>,
-    /// Advice for tasks that wait for addresses, by their networks. Cached, because it reads every task.
+    /// Advice for tasks that wait for addresses, by their networks. Cached, because it reads every
+    /// task.
     advice: HashMap<Vec<String>, Vec<String>>,
     moves: MoveReport<'a>,
 }

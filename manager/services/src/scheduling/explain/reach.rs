@@ -1,5 +1,5 @@
-//! How many nodes a global service runs on. If its constraints exclude all nodes, it has no task that could be
-//! explained.
+//! How many nodes a global service runs on. If its constraints exclude all nodes, it has no task
+//! that could be explained.
 
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_objects::task_source::TaskSource;
@@ -13,7 +13,8 @@ use skep_proto::{
 };
 use skep_scheduler::{GroupKey, GroupSpec, SchedulerState, excluded_by_constraints};
 
-/// What excludes nodes from a global service or job. `None` if it runs on all nodes, or is not global.
+/// What excludes nodes from a global service or job. `None` if it runs on all nodes, or is not
+/// global.
 pub fn reach(state: &SchedulerState, service: &Service) -> Option<String> {
     let mode = service.spec.as_ref()?.mode.as_ref()?;
     if !matches!(mode, Mode::Global(_) | Mode::GlobalJob(_)) {

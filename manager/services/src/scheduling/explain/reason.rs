@@ -150,12 +150,14 @@ fn waited_for(tables: &Tables, task: &Task, node: &Node) -> Option<std::time::Du
     ServiceSettings::of_service(service).lost_after.get()
 }
 
-/// The network in which the node of this task has no address, if that can be why the task does not run.
+/// The network in which the node of this task has no address, if that can be why the task does not
+/// run.
 pub fn network_without_address<'t>(tables: &Tables, task: &'t Task) -> Option<&'t Network> {
     let state = task::state(task);
     let starts = (TaskState::Assigned as i32..TaskState::Running as i32).contains(&state);
     let node = tables.get_text::<Node>(&task.node_id)?;
-    // A node gives its address back when its last task of the network ends, so then only the error tells.
+    // A node gives its address back when its last task of the network ends, so then only the error
+    // tells.
     let was_missing =
         task.status.as_ref().is_some_and(|status| status.err.contains(MISSING_ADDRESS_ERROR));
     let may_lack = starts && is_wanted(task) || was_missing;

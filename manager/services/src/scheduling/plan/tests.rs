@@ -303,7 +303,8 @@ async fn a_task_on_a_silent_node_says_why_it_stays() {
     );
 }
 
-/// Services whose new task needs what only its old one has, each on one node, with the task that runs.
+/// Services whose new task needs what only its old one has, each on one node, with the task that
+/// runs.
 fn never_starting() -> Vec<(&'static str, Service, Task)> {
     let port = PortConfig {
         target_port: 80,

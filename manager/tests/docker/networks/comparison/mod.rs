@@ -1,5 +1,5 @@
-//! Creates the same networks and services on a stock manager and on Skep. Workers must be told the same fields, with
-//! the same values unless they are random.
+//! Creates the same networks and services on a stock manager and on Skep. Workers must be told the
+//! same fields, with the same values unless they are random.
 
 mod script;
 mod side;
@@ -72,7 +72,8 @@ async fn allocations_are_the_same_as_those_of_a_stock_manager() {
     assert_eq!(unused(&stock, &ours, ALLOWED), [""; 0], "these do not differ any more");
 }
 
-/// Three keys of each kind, each newer than the previous one, as engines need them. Their values are random.
+/// Three keys of each kind, each newer than the previous one, as engines need them. Their values
+/// are random.
 fn compare_keys(stock: &SessionMessage, ours: &SessionMessage) {
     let shape = |session: &SessionMessage| {
         let mut kinds: BTreeMap<String, Vec<_>> = BTreeMap::new();

@@ -35,8 +35,8 @@ async fn a_new_swarm(side: &mut Side<'_>) {
     side.describe_engine("new/ingress", "ingress", false).await;
 }
 
-/// A service with an explicit endpoint mode, as `docker` sends it. Without one, a stock manager allocates a new address
-/// with every update.
+/// A service with an explicit endpoint mode, as `docker` sends it. Without one, a stock manager
+/// allocates a new address with every update.
 fn service(name: &str, replicas: u64) -> Spec {
     replicated(name, replicas).with_address()
 }
@@ -90,9 +90,9 @@ async fn networks(side: &mut Side<'_>) -> Ids {
     ids
 }
 
-/// Services on these networks, with every option. They are created in sequence with one task each, so that addresses
-/// are allocated in the same order. None uses a network with several subnets, because a stock manager chooses one at
-/// random.
+/// Services on these networks, with every option. They are created in sequence with one task each,
+/// so that addresses are allocated in the same order. None uses a network with several subnets,
+/// because a stock manager chooses one at random.
 async fn services(side: &mut Side<'_>, ids: &Ids) {
     let on = |name: &str, network: &str| service(name, 1).network(&ids[network]);
     let udp = PortConfig {
@@ -140,8 +140,8 @@ async fn services(side: &mut Side<'_>, ids: &Ids) {
     side.describe_nodes("nothing runs").await;
 }
 
-/// Moves a service to another network, and adds and removes ports of another. Released addresses and ports are
-/// allocated again.
+/// Moves a service to another network, and adds and removes ports of another. Released addresses
+/// and ports are allocated again.
 async fn changes(side: &mut Side<'_>) {
     let first = side.create_network(&overlay("first")).await;
     let second = side.create_network(&overlay("second")).await;
@@ -159,7 +159,8 @@ async fn changes(side: &mut Side<'_>) {
         ("on the second network only, and without an address", [away, without_address]),
     ];
     for (step, specs) in steps {
-        // In sequence, so that the order of addresses is fixed; an engine takes seconds to replace a task.
+        // In sequence, so that the order of addresses is fixed; an engine takes seconds to replace
+        // a task.
         for (id, spec) in ids.iter().zip(&specs) {
             side.update_service(id, spec).await;
         }

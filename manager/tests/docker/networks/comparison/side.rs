@@ -139,7 +139,8 @@ impl<'a> Side<'a> {
         .await;
     }
 
-    /// Waits until the worker is attached to ingress and to the networks of all running tasks, and to no others.
+    /// Waits until the worker is attached to ingress and to the networks of all running tasks, and
+    /// to no others.
     pub async fn wait_attached(&self) {
         self.wait("the node to be attached", async |side| {
             let tasks = side.tasks().await?;
@@ -271,8 +272,8 @@ impl<'a> Side<'a> {
         }
     }
 
-    /// Records what the worker's engine knows of a network, after it has set up its load balancer and, if expected, a
-    /// service.
+    /// Records what the worker's engine knows of a network, after it has set up its load balancer
+    /// and, if expected, a service.
     pub async fn describe_engine(&mut self, step: &str, network: &str, has_services: bool) {
         let inspected = self.wait("the engine to know the network", async |side| {
             let text = docker(side.worker, &["network", "inspect", "--verbose", network]);
@@ -292,8 +293,8 @@ impl<'a> Side<'a> {
         for field in ["Created", "Peers"] {
             fields.remove(field);
         }
-        // By name, and without random values. The unnamed service belongs to the load balancers, and appears at varying
-        // times.
+        // By name, and without random values. The unnamed service belongs to the load balancers,
+        // and appears at varying times.
         let (containers, services) = (fields.remove("Containers"), fields.remove("Services"));
         for (_, container) in objects(containers.as_ref()) {
             let container = without(container, &["EndpointID"]);
@@ -433,8 +434,8 @@ fn plain_attachment(attachment: NetworkAttachment) -> NetworkAttachment {
     NetworkAttachment { network, ..attachment }
 }
 
-/// The comparable parts of a task: without times, its container, and empty annotations, which only a stock manager
-/// sets.
+/// The comparable parts of a task: without times, its container, and empty annotations, which only
+/// a stock manager sets.
 pub fn plain_task(task: Task) -> Task {
     Task {
         meta: None,

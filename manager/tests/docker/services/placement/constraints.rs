@@ -60,7 +60,8 @@ pub async fn hold(scene: &Scene) {
     }
 }
 
-/// A task waits until a node meets its constraints, and leaves a node that does not meet them any more.
+/// A task waits until a node meets its constraints, and leaves a node that does not meet them any
+/// more.
 pub async fn constraints_are_enforced_when_a_node_changes(scene: &Scene) {
     let spec = replicated("quiet", 1).constraints(&["node.labels.noise==none"]);
     let service = scene.create(&spec).await;

@@ -12,7 +12,8 @@ use crate::docker::{
 const TIB: i64 = 1 << 40;
 const MIB: i64 = 1 << 20;
 
-/// A reservation that is too large for every node keeps the task pending, with an explanation, until it is reduced.
+/// A reservation that is too large for every node keeps the task pending, with an explanation,
+/// until it is reduced.
 pub async fn are_set_aside(scene: &Scene) {
     let node = node_of(scene.manager(), scene.engine(0)).await.unwrap();
     let has = node.description.unwrap().resources.unwrap();
@@ -39,7 +40,8 @@ pub async fn are_set_aside(scene: &Scene) {
     scene.remove_without_waiting(&service).await;
 }
 
-/// Countable resources are subtracted; named ones are assigned to one task each. Containers see their resources.
+/// Countable resources are subtracted; named ones are assigned to one task each. Containers see
+/// their resources.
 pub async fn generic_resources_are_assigned(scene: &Scene) {
     let words = ["insufficient resources on 3 nodes", "3 nodes not available for new tasks"];
     let spec = replicated("trained", 3).reserve(generic("gpu", 1));

@@ -1,4 +1,5 @@
-//! `skep doctor` names the cause of each fault in these tables, and reports nothing once it is healed.
+//! `skep doctor` names the cause of each fault in these tables, and reports nothing once it is
+//! healed.
 
 mod managers;
 mod swarm;

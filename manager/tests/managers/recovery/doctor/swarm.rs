@@ -113,7 +113,8 @@ impl Swarm {
         swarm
     }
 
-    /// Moves the state of the last manager to a file system of its own. False if the test is skipped.
+    /// Moves the state of the last manager to a file system of its own. False if the test is
+    /// skipped.
     pub async fn add_disk(&mut self) -> bool {
         let (manager, image) = (&mut self.managers[2], self.folder.path().join("disk"));
         manager.kill();

@@ -1,0 +1,34 @@
+//! Rules of style for which clippy has no lint.
+
+use std::collections::BTreeSet;
+
+use regex_lite::Regex;
+
+use crate::workspace::{crates, root, sources};
+
+/// The width of code in rustfmt.toml. rustfmt does not wrap comments.
+const COLUMNS_MAX: usize = 100;
+
+/// Files whose released functions return a `String` as their error.
+const RELEASED_STRING_ERRORS: [&str; 1] = ["proto/src/roles.rs"];
+
+#[test]
+fn comments_are_no_wider_than_code() {
+    let is_too_wide =
+        |line: &str| line.trim_start().starts_with("//") && line.chars().count() > COLUMNS_MAX;
+    let sources = crates().into_iter().flat_map(|one| sources(&root().join(one.folder)));
+    let found: BTreeSet<String> = sources.flat_map(|source| source.find(is_too_wide)).collect();
+    assert!(found.is_empty(), "wrap these comments at {COLUMNS_MAX} columns: {found:#?}");
+}
+
+#[test]
+fn errors_have_a_type() {
+    let string_error =
+        Regex::new(r"Result<.*, String>($|[^>,]|,$)|type (Err|Error) = String").unwrap();
+    let sources = crates().into_iter().flat_map(|one| one.product_sources());
+    let found: Vec<String> = sources
+        .filter(|source| !RELEASED_STRING_ERRORS.contains(&source.path.as_str()))
+        .flat_map(|source| source.find(|line| string_error.is_match(line)))
+        .collect();
+    assert!(found.is_empty(), "use an error type, such as InvalidValue: {found:#?}");
+}

@@ -12,6 +12,13 @@ use std::{
 
 use skep_agent::fleet::{Fleet, FleetOptions};
 use skep_ca::{Clock, JoinToken};
+use skep_engine::local_engine;
+use skep_node::{
+    config::Config,
+    control_socket,
+    daemon::{Daemon, InitOptions, JoinOptions, State},
+    node::NewClusterOptions,
+};
 use skep_proto::{
     skep::{GetKeysResponse, PairRequest},
     swarmkit::node_spec,
@@ -22,13 +29,6 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     docker_api,
     options::{DevOptions, DockerOptions},
-};
-use skep_engine::local_engine;
-use skep_node::control_socket;
-use skep_node::{
-    config::Config,
-    daemon::{Daemon, InitOptions, JoinOptions, State},
-    node::NewClusterOptions,
 };
 
 /// Timeout for the start of each daemon.

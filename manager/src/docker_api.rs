@@ -18,6 +18,15 @@ use skep_docker::{
     backend::Replica,
     server::{Server, serve, serve_per_connection, tls, tls::TlsListener},
 };
+use skep_engine::{
+    local_engine::EngineConfig,
+    socket_mounts::{self, Sockets},
+};
+use skep_node::{
+    access::{engine_guard::EngineGuard, port},
+    daemon::{Daemon, State},
+    request_path::RequestPath,
+};
 use skep_objects::api_role::discovery_socket;
 use skep_proto::{skep::ContainerAccess, swarmkit::control_server::Control};
 use tokio::{
@@ -36,15 +45,6 @@ use self::{
 use crate::{
     options::{DockerAddress, DockerOptions, EngineOption},
     systemd::ActivatedSockets,
-};
-use skep_engine::{
-    local_engine::EngineConfig,
-    socket_mounts::{self, Sockets},
-};
-use skep_node::{
-    access::{engine_guard::EngineGuard, port},
-    daemon::{Daemon, State},
-    request_path::RequestPath,
 };
 
 /// Name of the default socket.

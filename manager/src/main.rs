@@ -14,10 +14,10 @@ use skep_manager::{
     systemd::{self, ActivatedSockets},
     unused_options::unused_options,
 };
-use skep_node::control_socket;
 use skep_node::{
     backup::schedule::Schedule,
-    config::{Config, manager_addr},
+    config::manager_addr,
+    control_socket,
     daemon::{Daemon, InitOptions, JoinOptions, State},
     logging, metrics,
     node::NewClusterOptions,

@@ -6,12 +6,9 @@ use std::{
 };
 
 use clap::{ArgAction, Args, Parser, Subcommand, ValueEnum, builder::BoolishValueParser};
-use skep_input::InvalidValue;
-use skep_input::trimmed;
-use skep_node::logging::LogFormat;
-
 use skep_engine::socket_mounts::helper;
-use skep_node::backup::options::BackupOptions;
+use skep_input::{InvalidValue, trimmed};
+use skep_node::{backup::options::BackupOptions, config::MANAGER_PORT, logging::LogFormat};
 
 /// Default state folder.
 pub const DEFAULT_STATE_DIR: &str = "/var/lib/skep";

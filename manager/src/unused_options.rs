@@ -1,8 +1,9 @@
 //! Options of `skepd` that have no effect in their combination. They are only warned of, because a
 //! unit file that has them must keep starting.
 
-use crate::options::{DaemonOptions, DockerAddress, EngineOption};
 use skep_node::backup::options::{EVERY_DEFAULT, KEEP_DEFAULT};
+
+use crate::options::{DaemonOptions, DockerAddress, EngineOption};
 
 /// Each such option, with the reason.
 pub fn unused_options(options: &DaemonOptions) -> Vec<(&'static str, &'static str)> {

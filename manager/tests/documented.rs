@@ -6,9 +6,9 @@ use std::{collections::BTreeSet, path::Path};
 use clap::CommandFactory as _;
 use skep_ca::Clock;
 use skep_manager::options::Options;
-use skep_node::control_socket;
 use skep_node::{
     config::Config,
+    control_socket,
     daemon::{Daemon, InitOptions, State},
     metrics,
 };

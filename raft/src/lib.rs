@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | [`StateMachine`] | the replicated state; applies the same entries in the same order on every member | none: this is your program |
 //! | [`LogStore`] | this member's log, snapshots and votes on disk | [`storage::FileLog`] |
-//! | [`Transport`] | sends messages to the other members | none, since it depends on how members authenticate; see `raft/examples` |
+//! | [`Transport`] | sends messages to the other members | none, since it depends on how members authenticate; see `examples/peers` |
 //! | [`Clock`] | the source of ticks | [`TokioClock`], the default of [`start()`] |
 //!
 //! [`start()`] returns a [`NodeHandle`] for all requests to the running node: propose, read, add

@@ -17,7 +17,6 @@ use std::{
     thread,
 };
 
-use engine::Engine;
 use serde_json::{Value, json};
 use skep_shapes as shapes;
 use skep_stack::{Objects, Source, load};
@@ -25,6 +24,8 @@ use skep_testkit::{
     described::{Allowed, Described, differences, unused},
     requirements::skipped,
 };
+
+use engine::Engine;
 
 /// The oldest client whose stacks are compared.
 const DOCKER_VERSION_MIN: u32 = 28;

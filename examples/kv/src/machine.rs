@@ -1,13 +1,13 @@
 //! Connects raft to the store: implements `StateMachine`.
 
 use bytes::Bytes;
+use prost::Message as _;
 use skep_raft::{
     ApplyError, Committed, Epoch, Membership, Refusal, RestoreError, SnapshotWriter, StateMachine,
     Ticket,
 };
 
 use crate::{command::Command, state::State, store::Store};
-use prost::Message as _;
 
 /// The store as a raft state machine.
 pub struct Machine {

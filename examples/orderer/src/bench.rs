@@ -1,18 +1,19 @@
 //! Measures three orderers on this machine: envelopes per second, latency, and CPU time per
 //! envelope.
 
-use std::io::{BufRead as _, BufReader};
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::{
+    io::{BufRead as _, BufReader},
+    path::Path,
+    process::{Child, Command, Stdio},
+    time::{Duration, Instant},
+};
 
 use anyhow::Context as _;
 use skep_orderer::wire::{Envelope, StatusRequest};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::client::connect;
-use crate::options::BenchOptions;
+use crate::{client::connect, options::BenchOptions};
 
 const ORDERERS: usize = 3;
 /// Timeout for the start of the orderers.

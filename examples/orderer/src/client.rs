@@ -4,15 +4,21 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use prost::Message as _;
-use skep_orderer::core::chain::{Block, Hash, Header, Kind, check_link};
-use skep_orderer::core::consenters::Configuration;
-use skep_orderer::wire::{
-    AddMemberRequest, Consenter, DeliverRequest, Envelope, MembersResponse, RemoveMemberRequest,
-    StatusRequest, orderer_client::OrdererClient,
+use skep_orderer::{
+    core::{
+        chain::{Block, Hash, Header, Kind, check_link},
+        consenters::Configuration,
+    },
+    wire::{
+        AddMemberRequest, Consenter, DeliverRequest, Envelope, MembersResponse,
+        RemoveMemberRequest, StatusRequest, orderer_client::OrdererClient,
+    },
 };
 use tokio::time::{Instant, sleep};
-use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Status};
+use tonic::{
+    Code, Status,
+    transport::{Channel, Endpoint},
+};
 
 use crate::options::{At, Command, MemberCommand};
 

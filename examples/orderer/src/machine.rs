@@ -1,9 +1,13 @@
 //! Connects raft to the orderer: passes the calls of the raft node to it, and sends its proposals
 //! and answers.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -12,11 +16,13 @@ use skep_raft::{
     StateMachine, Ticket,
 };
 
-use crate::core::chain::Tip;
-use crate::core::envelope::Submission;
-use crate::core::leader::{Outcome, Proposal, Refused};
-use crate::core::ledger_sync::{LedgerSyncError, Work};
-use crate::core::orderer::Orderer;
+use crate::core::{
+    chain::Tip,
+    envelope::Submission,
+    leader::{Outcome, Proposal, Refused},
+    ledger_sync::{LedgerSyncError, Work},
+    orderer::Orderer,
+};
 
 /// What an orderer needs from its environment: a process, or a simulation. Only
 /// [`await_ledger`](Self::await_ledger) blocks.

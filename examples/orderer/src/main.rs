@@ -6,13 +6,14 @@ mod bench;
 mod client;
 mod options;
 
-use std::process::ExitCode;
-use std::time::Duration;
+use std::{process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
 use clap::Parser as _;
-use skep_orderer::core::consenters::Consenter;
-use skep_orderer::node::{NewChain, Settings, Stopped, run};
+use skep_orderer::{
+    core::consenters::Consenter,
+    node::{NewChain, Settings, Stopped, run},
+};
 use skep_raft_peers::{Security, make_certificates};
 use tokio::signal::unix::{SignalKind, signal};
 

@@ -1,12 +1,9 @@
 //! The command line.
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
-use std::time::Duration;
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use anyhow::anyhow;
 use clap::{Args, Parser, Subcommand};
-
 use skep_orderer::core::limits::Limits;
 
 /// An ordering service: every node writes the same hash chain of blocks

@@ -1,15 +1,17 @@
 //! The raft transport to the other members.
 
-use std::sync::{
-    Arc, OnceLock,
-    atomic::Ordering::{AcqRel, Release},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, OnceLock,
+        atomic::Ordering::{AcqRel, Release},
+    },
 };
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use skep_proto::raftpb::{self, MessageType};
 use skep_raft::{Member, Membership, NodeHandle, ProbeError, RaftId, Transport};
-use std::collections::BTreeMap;
 
 use crate::{
     Security,

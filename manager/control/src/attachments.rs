@@ -11,8 +11,10 @@ use std::{fmt, sync::Arc};
 use parking_lot::Mutex;
 use rand::RngCore;
 use skep_dispatcher::calling_node;
-use skep_objects::quote::shown;
-use skep_objects::task::{CREATED, has_ended, is_attachment};
+use skep_objects::{
+    quote::shown,
+    task::{CREATED, has_ended, is_attachment},
+};
 use skep_proto::{
     ids::{Id, NodeId, TaskId},
     swarmkit::{

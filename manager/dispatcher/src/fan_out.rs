@@ -4,10 +4,8 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
-use skep_objects::node::runs_tasks;
-use skep_objects::task::state;
-use skep_proto::swarmkit::Node;
-use skep_proto::swarmkit::{Task, TaskState, Volume};
+use skep_objects::{node::runs_tasks, task::state};
+use skep_proto::swarmkit::{Node, Task, TaskState, Volume};
 use skep_store::{Action, Event, Kind, Selector};
 
 use super::{assignment_queue::TaskChange, leadership::Leadership};

@@ -9,9 +9,9 @@ use std::{
 
 use rand::Rng as _;
 use skep_ca::{Clock, connect};
-use skep_node::control_socket;
 use skep_node::{
     config::Config,
+    control_socket,
     daemon::{Daemon, DaemonError, InitOptions, JoinOptions, State},
     node::{NewClusterOptions, Node},
 };

@@ -1,16 +1,20 @@
 //! The manager's state machine, with a watcher that must see every event.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, UNIX_EPOCH};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::{Duration, UNIX_EPOCH},
+};
 
 use bytes::Bytes;
 use rand::{SeedableRng, rngs::StdRng};
 use skep_node::node::machine::{Machine, refusal};
-use skep_raft::sim::{Host, Watched};
 use skep_raft::{
     ApplyError, Committed, Epoch, Membership, Refusal, RestoreError, SnapshotWriter, StateMachine,
     Ticket,
+    sim::{Host, Watched},
 };
 use skep_store::{Proposer, Selector, Store, Tables, Watcher};
 

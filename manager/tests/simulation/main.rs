@@ -7,8 +7,9 @@
 mod machine;
 mod program;
 
-use program::Objects;
 use skep_raft::sim::{Scenario, run, runner};
+
+use program::Objects;
 
 /// The command that repeats this test.
 const TEST: &str = "cargo test -p skepd --test simulation -- --nocapture histories";

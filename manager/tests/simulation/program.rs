@@ -2,20 +2,27 @@
 //! counter. The registers must be linearizable. The counter must include each acknowledged write
 //! once, and each write with an unknown outcome at most once.
 
-use std::collections::BTreeMap;
-use std::future::Future;
-use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::task::{Context, Poll};
+use std::{
+    collections::BTreeMap,
+    future::Future,
+    pin::Pin,
+    sync::{Arc, atomic::AtomicU64},
+    task::{Context, Poll},
+};
 
 use bytes::Bytes;
 use rand::Rng;
-use skep_proto::ids::ConfigId;
-use skep_proto::swarmkit::{Annotations, Config, ConfigSpec};
-use skep_raft::sim::invariants::linearizability::{Action, Operation, Verdict, check};
-use skep_raft::sim::{Host, Program, ReadToken, Turn, Violation, Watched};
-use skep_raft::{ReadError, StateMachine as _};
+use skep_proto::{
+    ids::ConfigId,
+    swarmkit::{Annotations, Config, ConfigSpec},
+};
+use skep_raft::{
+    ReadError, StateMachine as _,
+    sim::{
+        Host, Program, ReadToken, Turn, Violation, Watched,
+        invariants::linearizability::{Action, Operation, Verdict, check},
+    },
+};
 use skep_store::{Store, StoreError, Tx, UpdateError, View};
 
 use crate::machine::Replica;

@@ -8,8 +8,7 @@ use skep_objects::{autoscale::replicas, labels};
 use skep_proto::swarmkit::Service;
 
 use super::change::Change;
-use crate::Violation;
-use crate::timeline;
+use crate::{Violation, timeline};
 
 const WINDOW: Duration = Duration::from_secs(300);
 /// A commit may be seen this much later than it was decided.

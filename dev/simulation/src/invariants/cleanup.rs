@@ -8,8 +8,7 @@ use skep_proto::{
 use skep_resources::Typed as _;
 
 use super::change::describe_task;
-use crate::Violation;
-use crate::world::World;
+use crate::{Violation, world::World};
 
 pub fn check(world: &World) -> Result<(), Violation> {
     let tables = world.committed().ok_or_else(|| violation!("there is no swarm"))?;

@@ -26,8 +26,8 @@ use super::{
     jobs::completed_slots,
     placement::{has_room, meets_constraints},
 };
-use crate::Violation;
 use crate::{
+    Violation,
     operator::specs::{STACK, is_failing, is_of_stack},
     world::World,
 };

@@ -5,8 +5,7 @@ use skep_proto::swarmkit::{Config, Node, Service, Task};
 use skep_store::Object;
 
 use super::change::Change;
-use crate::Violation;
-use crate::{operator::ledger::Ledger, world::World};
+use crate::{Violation, operator::ledger::Ledger, world::World};
 
 /// The state only moves forward: what a manager has applied is never replaced by an older version.
 pub fn check_change(change: &Change) -> Result<(), Violation> {

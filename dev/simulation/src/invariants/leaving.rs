@@ -7,8 +7,10 @@ use skep_objects::{labels, node::is_lost, task::is_wanted};
 use skep_proto::swarmkit::{Node, Service, Task, TaskState};
 
 use super::change::{Change, describe_task, state};
-use crate::Violation;
-use crate::operator::specs::{DRAIN_DELAY, is_failing};
+use crate::{
+    Violation,
+    operator::specs::{DRAIN_DELAY, is_failing},
+};
 
 /// A commit is seen at the end of its step.
 const TOLERANCE: Duration = Duration::from_millis(100);

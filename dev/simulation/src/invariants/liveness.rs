@@ -10,8 +10,10 @@ use std::{collections::BTreeMap, time::Duration};
 use skep_proto::swarmkit::{Node, node_status::State};
 
 use super::change::Change;
-use crate::Violation;
-use crate::world::{HostId, World};
+use crate::{
+    Violation,
+    world::{HostId, World},
+};
 
 /// How long after a fault a worker may be declared down: its TCP timeout, its backoff, and the
 /// leader's grace.

@@ -9,8 +9,8 @@ use super::{
     addresses::ports,
     change::{Change, describe_task, state},
 };
-use crate::Violation;
 use crate::{
+    Violation,
     operator::specs::{AVOIDED_ZONE, ZONE_LABEL},
     world::worker::MEMORY_BYTES,
 };

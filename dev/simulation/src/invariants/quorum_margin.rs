@@ -3,8 +3,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::Violation;
-use crate::world::{HostId, Machine, World};
+use crate::{
+    Violation,
+    world::{HostId, Machine, World},
+};
 
 /// The time to notice a member that does not answer: two of SwarmKit's election timeouts.
 const SILENCE_NOTICED: Duration = Duration::from_secs(21);

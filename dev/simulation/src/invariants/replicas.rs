@@ -3,8 +3,7 @@
 use skep_proto::swarmkit::{Cluster, Config, Network, Node, Resource, Secret, Service, Task};
 use skep_store::{Object, Tables};
 
-use crate::Violation;
-use crate::world::World;
+use crate::{Violation, world::World};
 
 pub fn check(world: &World) -> Result<(), Violation> {
     let newest = world.committed().ok_or_else(|| violation!("there is no state"))?;

@@ -11,8 +11,7 @@ use skep_proto::{
 use skep_resources::{decode, job_schedule};
 
 use super::change::{Change, describe_task};
-use crate::Violation;
-use crate::operator::specs::CRON_SECONDS;
+use crate::{Violation, operator::specs::CRON_SECONDS};
 
 #[derive(Default)]
 pub struct Schedules {

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use skep_proto::swarmkit::Task;
 
 use super::change::{Change, container};
-use crate::Violation;
-use crate::world::World;
+use crate::{Violation, world::World};
 
 #[derive(Default)]
 pub struct Secrets {

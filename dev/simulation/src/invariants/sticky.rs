@@ -7,8 +7,7 @@ use skep_objects::{labels, names, service::starts_first};
 use skep_proto::swarmkit::{Service, Task, TaskState};
 
 use super::change::{Change, describe_task, state};
-use crate::Violation;
-use crate::operator::ledger::Ledger;
+use crate::{Violation, operator::ledger::Ledger};
 
 #[derive(Default)]
 pub struct Sticky {

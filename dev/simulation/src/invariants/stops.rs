@@ -16,8 +16,7 @@ use super::{
     jobs::completed_slots,
     placement::meets_constraints,
 };
-use crate::Violation;
-use crate::operator::specs::is_failing;
+use crate::{Violation, operator::specs::is_failing};
 
 pub fn check(change: &Change) -> Result<(), Violation> {
     for (old, new) in change.of::<Task>() {

@@ -24,8 +24,7 @@ use self::{
     ledger::Ledger,
     members::Members,
 };
-use crate::Violation;
-use crate::{Plan, plan::interval, world::World};
+use crate::{Plan, Violation, plan::interval, world::World};
 
 /// Interval between two rounds of the work that does not depend on chance.
 const ROUND_INTERVAL: Duration = Duration::from_millis(400);

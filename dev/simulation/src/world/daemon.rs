@@ -2,9 +2,9 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use skep_node::control_socket;
 use skep_node::{
     config::{Config, MANAGER_PORT},
+    control_socket,
     daemon::{Daemon, State},
     node::{Manager, Node},
 };

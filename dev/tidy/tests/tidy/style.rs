@@ -14,10 +14,17 @@ const RELEASED_STRING_ERRORS: [&str; 1] = ["proto/src/roles.rs"];
 
 #[test]
 fn comments_are_no_wider_than_code() {
-    let is_too_wide =
-        |line: &str| line.trim_start().starts_with("//") && line.chars().count() > COLUMNS_MAX;
-    let sources = crates().into_iter().flat_map(|one| sources(&root().join(one.folder)));
-    let found: BTreeSet<String> = sources.flat_map(|source| source.find(is_too_wide)).collect();
+    let mut found = BTreeSet::new();
+    for source in crates().into_iter().flat_map(|one| sources(&root().join(one.folder))) {
+        let mut is_in_block = false;
+        found.extend(source.find(|line| {
+            let Some(comment) = line.trim_start().strip_prefix("//") else { return false };
+            let text = comment.trim_start_matches(['/', '!', ' ']);
+            is_in_block ^= text.starts_with("```");
+            // Tables and blocks of code cannot be wrapped.
+            !is_in_block && !text.starts_with('|') && line.chars().count() > COLUMNS_MAX
+        }));
+    }
     assert!(found.is_empty(), "wrap these comments at {COLUMNS_MAX} columns: {found:#?}");
 }
 

@@ -46,7 +46,7 @@ pub struct Source {
 
 impl Source {
     /// `PATH:LINE` of each line that matches.
-    pub fn find(&self, matches: impl Fn(&str) -> bool) -> Vec<String> {
+    pub fn find(&self, mut matches: impl FnMut(&str) -> bool) -> Vec<String> {
         let lines = (1..).zip(self.text.lines()).filter(|(_, line)| matches(line));
         lines.map(|(number, _)| format!("{}:{number}", self.path)).collect()
     }

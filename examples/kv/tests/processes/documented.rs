@@ -6,8 +6,10 @@ use std::{
     process::{Child, ChildStdin, ChildStdout, Command, Stdio},
 };
 
-use skep_testkit::examples::{examples, lines_match};
-use skep_testkit::requirements::{missing_programs, skipped};
+use skep_testkit::{
+    examples::{examples, lines_match},
+    requirements::{missing_programs, skipped},
+};
 
 use crate::cluster::{KV, own_address};
 

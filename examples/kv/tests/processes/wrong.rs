@@ -1,10 +1,11 @@
 //! Errors are reported early, and leave nothing half-done.
 
+use hyper::Method;
+
 use crate::{
     client::{put, request},
     cluster::{Cluster, KV, own_address, until},
 };
-use hyper::Method;
 
 /// Runs the program until it exits. Returns the exit code and its output.
 fn run(args: &[&str]) -> (Option<i32>, String) {

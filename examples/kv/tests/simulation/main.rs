@@ -6,8 +6,9 @@
 mod clients;
 mod replica;
 
-use clients::Clients;
 use skep_raft::sim::{Scenario, run, runner};
+
+use clients::Clients;
 
 /// The command that repeats this test.
 const TEST: &str = "cargo test -p skep-kv --test simulation -- --nocapture histories";

@@ -5,19 +5,23 @@
 //! gets its answer. The same envelope submitted meanwhile gets the same answer. The number of
 //! blocks in flight and not durable is limited; beyond it, submitters wait.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, HashMap, VecDeque},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use skep_raft::{Epoch, Ticket};
 
-use super::chain::{Block, Hash, Kind, Tip};
-use super::consenters::Configuration;
-use super::cutter::{Cutter, HasSize};
-use super::envelope::{Fingerprint, Key, Submission};
-use super::limits::Limits;
-use super::state::{State, encode_proposal};
-use super::window::Lookup;
+use super::{
+    chain::{Block, Hash, Kind, Tip},
+    consenters::Configuration,
+    cutter::{Cutter, HasSize},
+    envelope::{Fingerprint, Key, Submission},
+    limits::Limits,
+    state::{State, encode_proposal},
+    window::Lookup,
+};
 
 /// The result of a submission.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,12 +9,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use skep_raft::{Epoch, Membership, Ticket};
 
-use super::chain::{ChainError, Header, LedgerBlock, Tip};
-use super::consenters::{Change, ChangeError, Configuration, Step};
-use super::envelope::Submission;
-use super::leader::{Counts, Leader, Outcome, Proposal, Refused};
-use super::ledger_sync::{FetchError, LedgerSync, LedgerSyncError, Work};
-use super::state::{Captured, SnapshotError, State, decode_proposal};
+use super::{
+    chain::{ChainError, Header, LedgerBlock, Tip},
+    consenters::{Change, ChangeError, Configuration, Step},
+    envelope::Submission,
+    leader::{Counts, Leader, Outcome, Proposal, Refused},
+    ledger_sync::{FetchError, LedgerSync, LedgerSyncError, Work},
+    state::{Captured, SnapshotError, State, decode_proposal},
+};
 
 /// A committed entry or a snapshot is invalid, so this orderer must stop.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -5,12 +5,13 @@ use bytes::Bytes;
 use prost::Message as _;
 use skep_raft::{Member, Membership, RaftId};
 
-use super::chain::{Block, ChainError, Header, Kind, LedgerBlock, Tip, check_link};
-use super::consenters::Configuration;
-use super::envelope::{Fingerprint, Key, fingerprint, key};
-use super::window::{self, Window};
-use crate::core::chain::Hash;
-use crate::wire;
+use super::{
+    chain::{Block, ChainError, Header, Kind, LedgerBlock, Tip, check_link},
+    consenters::Configuration,
+    envelope::{Fingerprint, Key, fingerprint, key},
+    window::{self, Window},
+};
+use crate::{core::chain::Hash, wire};
 
 /// The replicated state.
 #[derive(Debug, Default)]

@@ -3,8 +3,10 @@
 //! The window is part of the replicated state and depends only on the blocks. So all orderers have
 //! the same one, and a new leader knows what was ordered.
 
-use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 

@@ -1,14 +1,15 @@
 //! The open ledger, with one writer and many readers.
 
-use std::io;
-use std::sync::Arc;
+use std::{io, sync::Arc};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
 
-use super::record::{FILE_HEAD, HEAD_BYTES, Head, encode};
-use super::scan::{ScanError, ScanResult, scan};
-use super::storage::Storage;
+use super::{
+    record::{FILE_HEAD, HEAD_BYTES, Head, encode},
+    scan::{ScanError, ScanResult, scan},
+    storage::Storage,
+};
 use crate::core::chain::{ChainError, Header, LedgerBlock, Tip, check_link};
 
 /// Ledger errors. After a failed write, nothing more is written.

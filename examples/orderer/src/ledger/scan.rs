@@ -6,10 +6,14 @@
 
 use std::io;
 
-use super::record::{FILE_HEAD, HEAD_BYTES, Head, MAGIC};
-use super::storage::Storage;
-use crate::core::chain::{Tip, check_link};
-use crate::core::ledger_sync::WRITE_BYTES_MAX;
+use super::{
+    record::{FILE_HEAD, HEAD_BYTES, Head, MAGIC},
+    storage::Storage,
+};
+use crate::core::{
+    chain::{Tip, check_link},
+    ledger_sync::WRITE_BYTES_MAX,
+};
 
 /// Maximum size of one write, which is all that can be incomplete.
 pub const TORN_BYTES_MAX: u64 = 2 * WRITE_BYTES_MAX as u64;

@@ -1,26 +1,33 @@
 //! The gRPC service for clients.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures::StreamExt as _;
-use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep, timeout},
+};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::connections::no_leader;
-use super::context::Waiter;
-use super::read::{self, Items};
-use super::submit::{Acks, Submissions};
-use crate::core::chain::{Hash, Tip};
-use crate::core::consenters::{Change, ChangeError, Consenter, name_of};
-use crate::core::leader::Outcome;
-use crate::core::orderer::Orderer as Core;
-use crate::ledger::Reader;
-use crate::wire::{
-    self, Ack, AddMemberRequest, Block, ChangeRequest, DeliverRequest, Envelope, Header,
-    IdentifyRequest, MembersResponse, RemoveMemberRequest, StatusRequest, StatusResponse,
-    change_request, orderer_server::Orderer,
+use super::{
+    connections::no_leader,
+    context::Waiter,
+    read::{self, Items},
+    submit::{Acks, Submissions},
+};
+use crate::{
+    core::{
+        chain::{Hash, Tip},
+        consenters::{Change, ChangeError, Consenter, name_of},
+        leader::Outcome,
+        orderer::Orderer as Core,
+    },
+    ledger::Reader,
+    wire::{
+        self, Ack, AddMemberRequest, Block, ChangeRequest, DeliverRequest, Envelope, Header,
+        IdentifyRequest, MembersResponse, RemoveMemberRequest, StatusRequest, StatusResponse,
+        change_request, orderer_server::Orderer,
+    },
 };
 
 /// Timeout for a change of the orderers, longer than the leader's timeout for a step.

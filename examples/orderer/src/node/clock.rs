@@ -1,13 +1,11 @@
 //! Closes the open block when its time is over.
 
-use std::future::pending;
-use std::sync::Arc;
+use std::{future::pending, sync::Arc};
 
 use tokio::time::sleep_until;
 
 use super::context::{NodeContext, Waiter};
-use crate::core::orderer::Orderer;
-use crate::machine::Shared;
+use crate::{core::orderer::Orderer, machine::Shared};
 
 /// Runs until the process ends.
 pub async fn run(shared: Arc<Shared<Waiter, NodeContext>>) {

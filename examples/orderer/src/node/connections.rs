@@ -1,13 +1,11 @@
 //! Cached connections to the other orderers.
 
-use std::collections::HashMap;
-use std::sync::OnceLock;
+use std::{collections::HashMap, sync::OnceLock};
 
 use parking_lot::Mutex;
 use skep_raft::{Membership, NodeHandle, RaftId};
 use skep_raft_peers::Group;
-use tonic::Status;
-use tonic::transport::Channel;
+use tonic::{Status, transport::Channel};
 
 use crate::wire::peer_client::PeerClient;
 

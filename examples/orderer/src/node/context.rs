@@ -7,8 +7,10 @@ use parking_lot::Mutex;
 use skep_raft::{NodeHandle, Refusal, SnapshotError, Ticket};
 use tokio::sync::{Notify, oneshot, watch};
 
-use crate::core::leader::{Outcome, Proposal};
-use crate::machine::OrdererContext;
+use crate::{
+    core::leader::{Outcome, Proposal},
+    machine::OrdererContext,
+};
 
 /// Maximum time for which a snapshot waits for the ledger. After that, raft tries again later.
 const LEDGER_TIME_MAX: Duration = Duration::from_secs(60);

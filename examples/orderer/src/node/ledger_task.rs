@@ -1,17 +1,22 @@
 //! Writes the ledger, and fetches missing blocks from other orderers.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use tonic::Status;
 
-use super::connections::Connections;
-use super::context::{NodeContext, Waiter};
-use crate::core::chain::{Header, LedgerBlock};
-use crate::core::ledger_sync::{LedgerSyncError, Work};
-use crate::ledger::{Ledger, LedgerError};
-use crate::machine::Shared;
-use crate::wire::RangeRequest;
+use super::{
+    connections::Connections,
+    context::{NodeContext, Waiter},
+};
+use crate::{
+    core::{
+        chain::{Header, LedgerBlock},
+        ledger_sync::{LedgerSyncError, Work},
+    },
+    ledger::{Ledger, LedgerError},
+    machine::Shared,
+    wire::RangeRequest,
+};
 
 /// Delay after no orderer could help.
 const RETRY_DELAY: Duration = Duration::from_millis(200);

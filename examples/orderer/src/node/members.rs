@@ -5,13 +5,17 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::clients::{self, Services};
-use super::read::Items;
-use super::submit::{Acks, to_orderer};
-use crate::core::consenters::{Change, Consenter};
-use crate::wire::{
-    self, Block, ChangeRequest, ChangeResponse, Envelope, Header, IdentifyRequest, Identity,
-    RangeRequest, change_request, peer_server::Peer,
+use super::{
+    clients::{self, Services},
+    read::Items,
+    submit::{Acks, to_orderer},
+};
+use crate::{
+    core::consenters::{Change, Consenter},
+    wire::{
+        self, Block, ChangeRequest, ChangeResponse, Envelope, Header, IdentifyRequest, Identity,
+        RangeRequest, change_request, peer_server::Peer,
+    },
 };
 
 /// The gRPC service for other orderers.

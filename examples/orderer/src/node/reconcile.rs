@@ -1,19 +1,26 @@
 //! On the leader: makes raft's membership match the configuration in the chain, step by step.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use skep_raft::{Membership, RaftId};
 use skep_raft_peers::GroupError;
-use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
-use super::connections::Connections;
-use super::context::{NodeContext, Waiter};
-use crate::core::consenters::Step;
-use crate::core::orderer::Orderer;
-use crate::machine::Shared;
+use super::{
+    connections::Connections,
+    context::{NodeContext, Waiter},
+};
+use crate::{
+    core::{consenters::Step, orderer::Orderer},
+    machine::Shared,
+};
 
 /// Timeout of a step, because nothing is ordered meanwhile. A new orderer asks several times a
 /// second, so if it has not joined by then, it is not running.

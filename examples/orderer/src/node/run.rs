@@ -1,12 +1,13 @@
 //! Starts an orderer and runs it until it is stopped or fails. Everything that can fail early is
 //! checked before anything is changed.
 
-use std::fs::DirBuilder;
-use std::os::unix::fs::DirBuilderExt as _;
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::time::Duration;
+use std::{
+    fs::DirBuilder,
+    os::unix::fs::DirBuilderExt as _,
+    path::PathBuf,
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -17,23 +18,28 @@ use skep_raft_peers::{
 };
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
-use tonic::service::Routes;
-use tonic::transport::Server;
+use tonic::{service::Routes, transport::Server};
 
-use super::clients::{Clients, Services};
-use super::connections::{Connections, MESSAGE_BYTES_MAX};
-use super::context::{NodeContext, Waiter};
-use super::ledger_task::LedgerTaskError;
-use super::members::Members;
-use super::submit::Submissions;
-use super::{clock, ledger_task, metrics, reconcile};
-use crate::core::consenters::{Configuration, Consenter};
-use crate::core::limits::Limits;
-use crate::core::orderer::Orderer;
-use crate::ledger::{FileStorage, Ledger, LedgerError};
-use crate::machine::{Machine, Shared};
-use crate::wire::orderer_server::OrdererServer;
-use crate::wire::peer_server::PeerServer;
+use super::{
+    clients::{Clients, Services},
+    clock,
+    connections::{Connections, MESSAGE_BYTES_MAX},
+    context::{NodeContext, Waiter},
+    ledger_task::{self, LedgerTaskError},
+    members::Members,
+    metrics, reconcile,
+    submit::Submissions,
+};
+use crate::{
+    core::{
+        consenters::{Configuration, Consenter},
+        limits::Limits,
+        orderer::Orderer,
+    },
+    ledger::{FileStorage, Ledger, LedgerError},
+    machine::{Machine, Shared},
+    wire::{orderer_server::OrdererServer, peer_server::PeerServer},
+};
 
 /// Raft's own limit of entries between snapshots. The limit in bytes applies first.
 const SNAPSHOT_ENTRIES: u64 = 1_000_000;

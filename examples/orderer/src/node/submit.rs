@@ -1,21 +1,25 @@
 //! Accepts envelopes: orders them if this orderer leads, and forwards them to the leader otherwise.
 
-use std::pin::Pin;
-use std::sync::Arc;
+use std::{pin::Pin, sync::Arc};
 
-use futures::stream::FuturesOrdered;
-use futures::{Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _, stream::FuturesOrdered};
 use skep_raft::Epoch;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
-use super::connections::{Connections, no_leader};
-use super::context::{NodeContext, Waiter};
-use crate::core::envelope::Submission;
-use crate::core::leader::{Outcome, Refused};
-use crate::machine::Shared;
-use crate::wire::{Ack, Envelope};
+use super::{
+    connections::{Connections, no_leader},
+    context::{NodeContext, Waiter},
+};
+use crate::{
+    core::{
+        envelope::Submission,
+        leader::{Outcome, Refused},
+    },
+    machine::Shared,
+    wire::{Ack, Envelope},
+};
 
 /// Maximum envelopes in flight per stream. Beyond it, the stream is not read.
 const IN_FLIGHT_MAX: usize = 8192;

@@ -3,9 +3,13 @@
 use std::collections::BTreeMap;
 
 use prost::Message as _;
-use skep_orderer::core::chain::{Block, Hash, Header, Kind, check_link};
-use skep_orderer::core::limits::Limits;
-use skep_orderer::wire::{DeliverRequest, Envelope};
+use skep_orderer::{
+    core::{
+        chain::{Block, Hash, Header, Kind, check_link},
+        limits::Limits,
+    },
+    wire::{DeliverRequest, Envelope},
+};
 
 use crate::cluster::client;
 

@@ -1,15 +1,16 @@
 //! `orderer` processes on their own loopback address, in a temporary folder.
 
-use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::net::{Ipv4Addr, TcpListener};
-use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    net::{Ipv4Addr, TcpListener},
+    path::PathBuf,
+    process::{Child, Command, ExitStatus, Output, Stdio},
+    time::{Duration, Instant},
+};
 
 use rand::Rng as _;
-use skep_orderer::wire::orderer_client::OrdererClient;
-use skep_orderer::wire::{StatusRequest, StatusResponse};
+use skep_orderer::wire::{StatusRequest, StatusResponse, orderer_client::OrdererClient};
 use tempfile::TempDir;
 use tonic::transport::{Channel, Endpoint};
 

@@ -1,12 +1,16 @@
 //! Runs the commands of docs/orderer.md in one shell, in order, and compares their output with the
 //! page.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::{
+    io::{BufRead as _, BufReader, Read as _, Write as _},
+    path::Path,
+    process::{Child, ChildStdin, ChildStdout, Command, Stdio},
+};
 
-use skep_testkit::examples::{examples, lines_match};
-use skep_testkit::requirements::{missing_programs, skipped};
+use skep_testkit::{
+    examples::{examples, lines_match},
+    requirements::{missing_programs, skipped},
+};
 
 use crate::cluster::{ORDERER, own_address};
 

@@ -3,13 +3,17 @@
 use std::time::{Duration, Instant};
 
 use rand::Rng as _;
-use skep_orderer::core::limits::Limits;
-use skep_orderer::wire::{AddMemberRequest, Consenter, RemoveMemberRequest};
+use skep_orderer::{
+    core::limits::Limits,
+    wire::{AddMemberRequest, Consenter, RemoveMemberRequest},
+};
 
-use crate::chain;
-use crate::cluster::{Cluster, client, until};
-use crate::load::Load;
-use crate::proxies::Proxies;
+use crate::{
+    chain,
+    cluster::{Cluster, client, until},
+    load::Load,
+    proxies::Proxies,
+};
 
 /// Duration of the faults. At least one full round is run.
 fn fault_time() -> Duration {

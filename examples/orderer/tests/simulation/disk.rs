@@ -1,11 +1,9 @@
 //! A ledger file on a simulated disk. A power failure may lose unsynced data, sector by sector.
 
-use std::io;
-use std::sync::Arc;
+use std::{io, sync::Arc};
 
 use parking_lot::Mutex;
-use rand::Rng as _;
-use rand::rngs::StdRng;
+use rand::{Rng as _, rngs::StdRng};
 use skep_orderer::ledger::Storage;
 
 const SECTOR_BYTES: usize = 64;

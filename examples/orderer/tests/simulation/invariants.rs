@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use prost::Message as _;
-use skep_orderer::core::chain::{Hash, Kind, check_link};
-use skep_orderer::ledger::Reader;
-use skep_orderer::wire::Envelope;
+use skep_orderer::{
+    core::chain::{Hash, Kind, check_link},
+    ledger::Reader,
+    wire::Envelope,
+};
 use skep_raft::sim::Violation;
 
-use crate::program::LIMITS;
-use crate::submitters::Submitter;
+use crate::{program::LIMITS, submitters::Submitter};
 
 /// The chain, as first seen in any ledger.
 #[derive(Default)]

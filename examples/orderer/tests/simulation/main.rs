@@ -13,10 +13,11 @@ mod submitters;
 
 use std::sync::atomic::Ordering;
 
+use skep_raft::sim::{Scenario, run, runner};
+
 use bugs::Bug;
 use program::Chain;
 use replica::PULLED;
-use skep_raft::sim::{Scenario, run, runner};
 
 /// The command that repeats this test.
 const TEST: &str = "cargo test -p skep-orderer --test simulation -- --nocapture histories";

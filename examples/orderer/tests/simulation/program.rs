@@ -1,21 +1,27 @@
 //! The chain and its submitters as a program for the simulation.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
-use skep_orderer::core::consenters::{Change, Configuration, Consenter};
-use skep_orderer::core::limits::Limits;
-use skep_orderer::ledger::Reader;
-use skep_raft::sim::{Host, Program, ReadToken, Turn, Violation};
-use skep_raft::{Member, Membership, RaftId, ReadError};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use skep_orderer::{
+    core::{
+        consenters::{Change, Configuration, Consenter},
+        limits::Limits,
+    },
+    ledger::Reader,
+};
+use skep_raft::{
+    Member, Membership, RaftId, ReadError,
+    sim::{Host, Program, ReadToken, Turn, Violation},
+};
 
-use crate::bugs::Bug;
-use crate::disk::Disk;
-use crate::invariants::Seen;
-use crate::replica::{Ledgers, Replica, Token, open};
-use crate::submitters::Submitter;
+use crate::{
+    bugs::Bug,
+    disk::Disk,
+    invariants::Seen,
+    replica::{Ledgers, Replica, Token, open},
+    submitters::Submitter,
+};
 
 /// Small enough that most histories reach them.
 pub const LIMITS: Limits = Limits {

@@ -1,28 +1,37 @@
 //! An orderer in the simulation. Its ledger is written in its own steps, or when a snapshot needs
 //! it.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use skep_orderer::core::chain::{Header, LedgerBlock};
-use skep_orderer::core::leader::{Outcome, Proposal};
-use skep_orderer::core::ledger_sync::Work;
-use skep_orderer::core::orderer::Orderer;
-use skep_orderer::ledger::{Ledger, Reader};
-use skep_orderer::machine::{Machine, OrdererContext, Shared};
-use skep_raft::sim::Host;
+use skep_orderer::{
+    core::{
+        chain::{Header, LedgerBlock},
+        leader::{Outcome, Proposal},
+        ledger_sync::Work,
+        orderer::Orderer,
+    },
+    ledger::{Ledger, Reader},
+    machine::{Machine, OrdererContext, Shared},
+};
 use skep_raft::{
     ApplyError, Committed, Epoch, Membership, Refusal, RestoreError, SnapshotError, SnapshotWriter,
-    StateMachine, Ticket,
+    StateMachine, Ticket, sim::Host,
 };
 
-use crate::bugs::{Bug, without_window};
-use crate::disk::Disk;
-use crate::program::configuration;
+use crate::{
+    bugs::{Bug, without_window},
+    disk::Disk,
+    program::configuration,
+};
 
 /// Number of times that a ledger was behind a snapshot, in all histories.
 pub static PULLED: AtomicU64 = AtomicU64::new(0);

@@ -2,20 +2,24 @@
 //! unknown outcome, a submitter waits for the remaining answers, then submits everything
 //! unacknowledged again, in order.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use rand::Rng as _;
-use skep_orderer::core::envelope::Submission;
-use skep_orderer::core::leader::{Outcome, Refused};
-use skep_orderer::wire::Envelope;
-use skep_raft::Epoch;
-use skep_raft::sim::Turn;
+use skep_orderer::{
+    core::{
+        envelope::Submission,
+        leader::{Outcome, Refused},
+    },
+    wire::Envelope,
+};
+use skep_raft::{Epoch, sim::Turn};
 
-use crate::bugs::Bug;
-use crate::program::LIMITS;
-use crate::replica::{Replica, Token};
+use crate::{
+    bugs::Bug,
+    program::LIMITS,
+    replica::{Replica, Token},
+};
 
 /// Maximum envelopes in flight per submitter.
 const IN_FLIGHT_MAX: usize = 3;

@@ -3,10 +3,12 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use prost::Message;
-use skep_proto::role_constraint::as_written;
-use skep_proto::swarmkit::{
-    Object as WireObject, Secret, Version, WatchActionKind, WatchMessage, object::Object as Of,
-    watch_message,
+use skep_proto::{
+    role_constraint::as_written,
+    swarmkit::{
+        Object as WireObject, Secret, Version, WatchActionKind, WatchMessage, object::Object as Of,
+        watch_message,
+    },
 };
 use skep_store::{Action, Change, Commit, Event, Object};
 

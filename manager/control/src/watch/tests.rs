@@ -1,10 +1,12 @@
 //! The Watch service over a store that leads alone.
 
-use skep_proto::skep::{WatchSummariesRequest, summaries_server::Summaries};
-use skep_proto::swarmkit::{
-    Annotations, Cluster, ClusterSpec, Config, ConfigSpec, EncryptionKey, Object as WireObject,
-    Secret, SecretSpec, SelectBy, Task, Version, object::Object as Of, select_by::By as Wire,
-    watch_request::WatchEntry,
+use skep_proto::{
+    skep::{WatchSummariesRequest, summaries_server::Summaries},
+    swarmkit::{
+        Annotations, Cluster, ClusterSpec, Config, ConfigSpec, EncryptionKey, Object as WireObject,
+        Secret, SecretSpec, SelectBy, Task, Version, object::Object as Of, select_by::By as Wire,
+        watch_request::WatchEntry,
+    },
 };
 use skep_store::{
     StoreError, WATCHER_EVENTS_MAX,

@@ -20,16 +20,16 @@ use skep_agent::{
 use skep_api::BULK_ALPN;
 use skep_ca::{PeerName, connect};
 use skep_docker::server::engine::Engine;
+use skep_node::{
+    daemon::{Daemon, State},
+    node::Node,
+};
 use skep_proto::skep::{ContainerAccess, NodeCommand, NodeReport};
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
 use self::answer::Answerer;
 use crate::local_engine::EngineConfig;
-use skep_node::{
-    daemon::{Daemon, State},
-    node::Node,
-};
 
 /// Links the daemon's node to its managers whenever it is in a swarm. Returns when the daemon has
 /// ended; safe to drop.

@@ -8,6 +8,11 @@ use std::{
 use parking_lot::Mutex;
 use serde_json::Value;
 use skep_docker::server::engine::{self, Engine};
+use skep_node::{
+    daemon::{Daemon, State},
+    engine::EngineJoinOptions,
+    node::{Node, NodeFiles},
+};
 use skep_proto::skep::{GetStatusResponse, PairRequest};
 use tracing::info;
 
@@ -15,11 +20,6 @@ use super::{
     EngineConfig, Problem, join, pair,
     step::{self, EngineInfo, Step},
     unit,
-};
-use skep_node::engine::EngineJoinOptions;
-use skep_node::{
-    daemon::{Daemon, State},
-    node::{Node, NodeFiles},
 };
 
 /// Timeout for an engine to leave: it first removes its tasks' containers.

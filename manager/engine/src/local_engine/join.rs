@@ -12,20 +12,21 @@ use skep_docker::{
     machines,
     server::engine::{self, Engine},
 };
-use skep_node::engine::EngineJoinOptions;
+use skep_node::{
+    config::MANAGER_PORT,
+    daemon::Daemon,
+    engine::EngineJoinOptions,
+    node::{FALLBACK_PORT, Node},
+    request_path::RequestPath,
+};
 use skep_proto::{
     skep::GetStatusResponse,
     swarmkit::{NodeSpec, node_spec::Availability},
 };
 use tokio::{net::TcpStream, time::timeout};
+use zeroize::Zeroizing;
 
 use super::Problem;
-use skep_node::{
-    config::MANAGER_PORT,
-    daemon::Daemon,
-    node::{FALLBACK_PORT, Node},
-    request_path::RequestPath,
-};
 
 /// Timeout for a manager to accept a connection. The first one is on this machine.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

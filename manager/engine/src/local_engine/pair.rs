@@ -3,6 +3,10 @@
 use std::{io::ErrorKind, os::unix::fs::MetadataExt as _, time::Duration};
 
 use skep_ca::{NodeKey, pairing_proof};
+use skep_node::{
+    daemon::{Daemon, State},
+    node::{Node, chain},
+};
 use skep_proto::{
     pairing::{SOCKET_LABEL, is_pair, label},
     skep::{PairRequest, pairing_client::PairingClient},
@@ -17,10 +21,6 @@ use tonic::Status;
 use zeroize::Zeroizing;
 
 use super::{CHECK_INTERVAL, EngineConfig, Problem, step::EngineInfo};
-use skep_node::{
-    daemon::{Daemon, State},
-    node::{Node, chain},
-};
 
 /// Timeout for the call, which is one write.
 const PAIR_TIMEOUT: Duration = Duration::from_secs(10);

@@ -9,20 +9,20 @@ use std::{
 };
 
 use futures::StreamExt as _;
-use parking_lot::Mutex;
 use skep_ca::Role;
 use skep_docker::server::engine::Engine;
+use skep_node::daemon::{Daemon, State};
 use skep_proto::{
     skep::SocketMount,
     swarmkit::{Node, Task},
 };
 use tokio::{
-    sync::{Notify, watch},
+    sync::Notify,
     task::{JoinSet, spawn_blocking},
     time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, warn};
+use tracing::debug;
 
 use super::{
     connections::{self, Polling},
@@ -32,7 +32,6 @@ use super::{
     sockets::Sockets,
 };
 use crate::local_engine::unit;
-use skep_node::daemon::{Daemon, State};
 
 /// The interval between passes doubles from the first value to the second. It starts again when the
 /// daemon or the engine changes, because the other one follows within seconds and without an event.

@@ -12,6 +12,7 @@ use skep_diagnosis::machine;
 use skep_proto::skep::{
     DiagnosisMachine, DiagnosisReport, DiagnosisReportRequest, GetRaftStatusResponse, ManagerPeer,
 };
+use skep_services::{gossip::GossipPortHolder, networks::shortages};
 use skep_store::Store;
 use tokio::{
     sync::{Semaphore, watch},
@@ -26,7 +27,6 @@ use crate::{
     metrics,
     node::RaftAdminService,
 };
-use skep_services::{gossip::GossipPortHolder, networks::shortages};
 
 /// How long the machine may take: a disk that is slower than this does not work.
 const MACHINE_TIME_MAX: Duration = Duration::from_secs(2);

@@ -1,10 +1,10 @@
 //! The list of the leader's control loops.
 
+use skep_control::{prometheus, raft_timing};
+use skep_services::{keys, logs, roles};
+
 use super::{LeaderServices, ManagerContext, dead_managers, lifecycle::Loop};
 use crate::backup::former_members;
-use skep_control::prometheus;
-use skep_control::raft_timing;
-use skep_services::{keys, logs, roles};
 
 /// The loops of one leadership, one per line. A loop gets the time and random numbers only from its
 /// arguments.

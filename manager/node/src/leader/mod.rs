@@ -16,19 +16,19 @@ use std::sync::Arc;
 use rand::RngCore as _;
 use skep_allocator::AllocatorStatus;
 use skep_ca::{Clock, SecurityConfig};
+use skep_control::random::RandomSource;
 use skep_dispatcher::{DispatcherConfig, DispatcherMetrics, DispatcherService};
 use skep_proto::{
     ids::{ClusterId, NodeId},
     swarmkit::node_spec,
 };
 use skep_raft_group::RaftGroup;
+use skep_services::{authority, containers::Links, deployments::Deployer, logs::LogBroker};
 use skep_store::Store;
 use skep_usage::Reports;
 use tokio_util::sync::CancellationToken;
 
 use self::defaults::ClusterSeed;
-use skep_control::random::RandomSource;
-use skep_services::{authority, containers::Links, deployments::Deployer, logs::LogBroker};
 
 /// What the services of every manager use.
 #[derive(Clone)]

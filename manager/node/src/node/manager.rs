@@ -20,14 +20,15 @@ use std::{
 };
 
 use futures::FutureExt as _;
-
 use skep_api::{
     ChannelPool, Gateway,
     raft_transport::{Refusal, RefusalReason},
 };
 use skep_ca::{Clock, KeyFile, SecurityConfig};
+use skep_control::control::ControlService;
 use skep_proto::{skep::GetRaftStatusResponse, swarmkit::Cluster};
 use skep_raft::{Keyring, NodeHandle, RaftId, StopReason};
+use skep_services::gossip;
 use skep_store::{Store, View};
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
@@ -47,8 +48,6 @@ use crate::{
     engine::EngineHandle,
     leader::{LeaderServices, defaults::ClusterSeed},
 };
-use skep_control::control::ControlService;
-use skep_services::gossip;
 
 /// The configuration of a manager.
 pub struct ManagerConfig {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use skep_api::{ChannelPool, ManagerKind, manager_kind};
+use skep_control::raft_timing::is_fast;
 use skep_objects::names;
 use skep_proto::{
     pairing::{DAEMON_LABEL, label},
@@ -17,7 +18,6 @@ use skep_store::{Store, Tables};
 use tonic::{Request, Response, Status};
 
 use super::NodeError;
-use skep_control::raft_timing::is_fast;
 
 /// How long a follower waits for what only the leader knows. Its own view of the group must not
 /// wait for long.

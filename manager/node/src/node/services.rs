@@ -8,6 +8,7 @@ use skep_api::{
     Health, RaftServices,
     routes::{self, Listener},
 };
+use skep_control::{attachments::AttachmentService, control::ControlService, watch::WatchService};
 use skep_proto::{
     skep::{
         audit_server::AuditServer, authentication_server::AuthenticationServer,
@@ -27,6 +28,11 @@ use skep_proto::{
         resource_allocator_server::ResourceAllocatorServer, watch_server::WatchServer,
     },
 };
+use skep_services::{
+    containers::ContainersService, deployments::DeploymentsService, moves::MovesService,
+    networks::NetworksService, pairing::PairingService, scheduling::SchedulingService,
+    usage::StatsService, workloads::WorkloadsService,
+};
 use tonic::{body::Body, server::NamedService, service::Routes};
 use tower::Service;
 
@@ -38,12 +44,6 @@ use crate::{
     diagnosis::DiagnosisService,
     leader::ManagerContext,
     users::UsersService,
-};
-use skep_control::{attachments::AttachmentService, control::ControlService, watch::WatchService};
-use skep_services::{
-    containers::ContainersService, deployments::DeploymentsService, moves::MovesService,
-    networks::NetworksService, pairing::PairingService, scheduling::SchedulingService,
-    usage::StatsService, workloads::WorkloadsService,
 };
 
 /// What a manager's services are made of.

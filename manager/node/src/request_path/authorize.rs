@@ -23,6 +23,7 @@ use skep_client::{
     backend::DirectCall, channel::BROWSER_ADDR, entrance::Entrance, identity::Identity,
 };
 use skep_proto::roles::Permission;
+use skep_services::deployments::REQUEST_BYTES_MAX;
 use tonic::{Code, Status, body::Body};
 use tower::{Service, ServiceExt as _};
 
@@ -33,7 +34,6 @@ use crate::{
     daemon::Daemon,
     users::SIGNED_IN_USER,
 };
-use skep_services::deployments::REQUEST_BYTES_MAX;
 
 /// Reads that are audited like changes.
 const READS_OF_KEYS: [&str; 2] = ["/skep.v1.Daemon/GetKeys", "/docker.swarmkit.v1.CA/GetUnlockKey"];

@@ -15,6 +15,7 @@ use http::{Request, Response};
 use skep_api::Gateway;
 use skep_ca::Clock;
 use skep_client::backend::DirectCall;
+use skep_control::origin;
 use skep_proto::skep::{
     daemon_server::DaemonServer, diagnosis_server::DiagnosisServer, restore_server::RestoreServer,
 };
@@ -27,7 +28,6 @@ use crate::{
     diagnosis::{DiagnosisService, Reporter},
     node::{Node, NodeError},
 };
-use skep_control::origin;
 
 /// Sends each request to the daemon itself or to the manager behind it.
 #[derive(Clone)]

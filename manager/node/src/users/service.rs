@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use skep_access::{policy::Exception, spec::Checker};
 use skep_ca::users::{UserCa, credential_digest};
+use skep_control::control::errors::ControlError;
 use skep_objects::{labels::STACK, quote::bare};
 use skep_proto::{
     prost_types,
@@ -19,7 +20,6 @@ use super::{
     UsersService,
     accounts::{self, NewCredential, check_name, check_stack, provider_of, save, user},
 };
-use skep_control::control::errors::ControlError;
 
 /// The longest life of a token or a certificate.
 const LIFETIME_MAX: Duration = Duration::from_secs(10 * 366 * 24 * 3600);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use skep_ca::users::CaDigest;
 use skep_client::identity::Identity;
+use skep_control::{control::errors::ControlError, origin::Author};
 use skep_diagnosis::finding::shortened;
 use skep_objects::quote::bare;
 use skep_proto::skep::{
@@ -19,7 +20,6 @@ use super::{
     accounts::{self, NewCredential, is_expired, provider_of, save},
     oidc::{self, Person},
 };
-use skep_control::{control::errors::ControlError, origin::Author};
 
 /// The metadata of a response with the name of the user who has signed in, for the audit log.
 pub(crate) const SIGNED_IN_USER: &str = "skep-user";

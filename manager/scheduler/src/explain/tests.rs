@@ -1,11 +1,12 @@
 //! Explanations as tables: a cluster in, what an operator reads out.
 
+use skep_proto::swarmkit::GenericResource;
+
 use super::*;
 use crate::{
     requirements::{GroupKey, GroupSpec},
     tests::*,
 };
-use skep_proto::swarmkit::GenericResource;
 
 /// What the nodes say to the task, a line each: the summary, each filter with its nodes, and the
 /// hints.

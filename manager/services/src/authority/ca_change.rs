@@ -9,10 +9,10 @@ use skep_ca::{
     external::ExternalCas,
     rotation::{RequiredExternalCa, RotationStep, WhichRoot, begin, decide, signs_locally},
 };
+use skep_control::control::{CaChange, CaChangeError};
 use skep_proto::swarmkit::{self, CaConfig, Cluster};
 
 use super::signers::with_source;
-use skep_control::control::{CaChange, CaChangeError};
 
 /// Decides about roots, with this manager's certificate as proof towards external CAs.
 pub(super) struct Roots {

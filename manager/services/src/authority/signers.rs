@@ -1,5 +1,7 @@
 //! The current signer: external CAs for the target root, or else the key in the cluster object.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use skep_ca::{
     Clock, Csr, Identity, RootCa, SecurityConfig,
@@ -11,7 +13,6 @@ use skep_proto::{
     prost_types,
     swarmkit::{CaConfig, Cluster},
 };
-use std::time::Duration;
 
 /// Why a request is not signed.
 #[derive(Debug, thiserror::Error)]

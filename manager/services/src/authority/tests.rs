@@ -12,6 +12,7 @@ use skep_ca::{
     Clock, Credentials, Csr, Identity, JoinToken, NodeKey, Role, RootCa, SecurityConfig,
     certificate::Certificate,
 };
+use skep_control::control::CaChangeError;
 use skep_proto::{
     ids::{ClusterId, NodeId},
     prost_types,
@@ -34,7 +35,6 @@ use super::{
     request::{self, CertificateRequest, Refused, certificate_request, needs_signature},
     signer::RETRY_INTERVAL,
 };
-use skep_control::control::CaChangeError;
 
 /// Enough for anything here; only a failing test waits for it.
 const PATIENCE: Duration = Duration::from_secs(30);

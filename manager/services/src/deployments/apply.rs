@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use rand::rngs::StdRng;
 use skep_access::spec::Checker;
+use skep_control::control::{errors::ControlError, network, payload, service, validate, wanted};
 use skep_deployer::{
     Author, Write,
     payload::{Kind, Payload, StoredPayload},
@@ -18,7 +19,6 @@ use skep_proto::{
 use skep_store::{BATCH_CHANGES_MAX, PROPOSAL_BYTES_MAX, StoreError, Tables, Tx};
 
 use super::Deployer;
-use skep_control::control::{errors::ControlError, network, payload, service, validate, wanted};
 
 /// Room in a transaction for what a write adds to the bytes that it names: IDs, times, ports and an
 /// extension.

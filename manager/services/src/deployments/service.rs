@@ -4,6 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use prost::Message as _;
 use skep_api::CallerKind;
+use skep_control::{
+    control::errors::ControlError,
+    origin::{Author, Origin},
+};
 use skep_deployer::{Plan, Refused, Write, history::CONTENT_BYTES_MAX};
 use skep_proto::skep::{
     CancelDeploymentsRequest, CancelDeploymentsResponse, ClearDeploymentsRequest,
@@ -18,10 +22,6 @@ use tonic::{Request, Response, Status, Streaming};
 use zeroize::Zeroizing;
 
 use super::{Deployer, apply::Writer, validate, with_swarm};
-use skep_control::{
-    control::errors::ControlError,
-    origin::{Author, Origin},
-};
 
 /// The largest request: the content of a stack, and as much for its secrets and configs.
 pub const REQUEST_BYTES_MAX: usize = 2 * CONTENT_BYTES_MAX;

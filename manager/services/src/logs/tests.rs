@@ -7,12 +7,14 @@ use futures::{StreamExt as _, stream::BoxStream};
 use rand::SeedableRng as _;
 use skep_api::{Caller, caller::CallerKind};
 use skep_ca::Clock;
-use skep_proto::log_notice;
-use skep_proto::swarmkit::{
-    ListenSubscriptionsRequest, LogContext, LogMessage, LogSelector, LogStream,
-    LogSubscriptionOptions, Node, NodeStatus, PublishLogsMessage, SubscribeLogsMessage,
-    SubscribeLogsRequest, SubscriptionMessage, Task, TaskState, TaskStatus,
-    log_broker_server::LogBroker as _, logs_server::Logs as _, node_status::State,
+use skep_proto::{
+    log_notice,
+    swarmkit::{
+        ListenSubscriptionsRequest, LogContext, LogMessage, LogSelector, LogStream,
+        LogSubscriptionOptions, Node, NodeStatus, PublishLogsMessage, SubscribeLogsMessage,
+        SubscribeLogsRequest, SubscriptionMessage, Task, TaskState, TaskStatus,
+        log_broker_server::LogBroker as _, logs_server::Logs as _, node_status::State,
+    },
 };
 use skep_store::solo::{Solo, lead_alone};
 use tokio::{sync::mpsc, task::JoinHandle, time::sleep};

@@ -3,6 +3,10 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use skep_ca::Clock;
+use skep_control::{
+    control::{errors::ControlError, stored},
+    query::QueryPool,
+};
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
     names,
@@ -27,10 +31,6 @@ use skep_store::{By, Store, Tables, Tx};
 use tonic::{Request, Response, Status};
 
 use super::listing::listing;
-use skep_control::{
-    control::{errors::ControlError, stored},
-    query::QueryPool,
-};
 
 /// Concurrent queries. Each reads every task on a blocking thread; more would only compete with the
 /// scheduler.

@@ -6,6 +6,7 @@ use skep_allocator::{
     AllocatorStatus,
     audit::{Finding, audit},
 };
+use skep_control::{control::errors::ControlError, query::QueryPool};
 use skep_objects::names;
 use skep_proto::{
     ids::NodeId,
@@ -21,7 +22,6 @@ use skep_store::{Store, Tables};
 use tonic::{Request, Response, Status};
 
 use super::usage::usage;
-use skep_control::{control::errors::ControlError, query::QueryPool};
 
 /// Concurrent queries. Each reads every task on a blocking thread; more would only compete with the
 /// allocator.

@@ -1,6 +1,7 @@
 //! The transaction in which a daemon claims an engine.
 
 use skep_ca::pairing_proof;
+use skep_control::control::{errors::ControlError, wanted};
 use skep_objects::node::{desired_role, is_paired_daemon};
 use skep_proto::{
     pairing::{
@@ -14,7 +15,6 @@ use skep_scheduler::placement::{Constraints, is_ready};
 use skep_store::{Tables, Tx};
 
 use super::labels::{self, partner};
-use skep_control::control::{errors::ControlError, wanted};
 
 /// The longest path of a unix socket.
 const SOCKET_PATH_BYTES_MAX: usize = 108;

@@ -1,12 +1,12 @@
 //! `skep.v1.Pairing`.
 
+use skep_control::control::errors::ControlError;
 use skep_dispatcher::calling_node;
 use skep_proto::skep::{PairRequest, PairResponse, pairing_server::Pairing};
 use skep_store::Store;
 use tonic::{Request, Response, Status};
 
 use super::claim::claim;
-use skep_control::control::errors::ControlError;
 
 /// Serves `skep.v1.Pairing` on the leader.
 pub struct PairingService {

@@ -4,6 +4,10 @@
 use std::sync::Arc;
 
 use skep_ca::Clock;
+use skep_control::{
+    control::{errors::ControlError, prospective, stored},
+    query::QueryPool,
+};
 use skep_proto::{
     skep::{
         ExplainRequest, ExplainResponse, PlanRequest, PlanResponse, explain_request,
@@ -18,10 +22,6 @@ use tonic::{Request, Response, Status};
 use super::{
     explain::{Subject, explain},
     plan::plan,
-};
-use skep_control::{
-    control::{errors::ControlError, prospective, stored},
-    query::QueryPool,
 };
 
 /// Concurrent queries. Each reads every task on a blocking thread; more would only compete with the

@@ -12,8 +12,6 @@ use std::{
     thread,
 };
 
-use script::{Command, Runs};
-use side::Side;
 use skep_testkit::{
     docker_hosts::DockerHost,
     skepd_process::{Skepd, SkepdOptions},
@@ -21,6 +19,8 @@ use skep_testkit::{
 use tokio::task::block_in_place;
 
 use crate::docker::{services::spec::IMAGE, support::engines};
+use script::{Command, Runs};
+use side::Side;
 
 const COMMANDS: &str = include_str!("commands.txt");
 const PAIRED_COMMANDS: &str = include_str!("paired.txt");

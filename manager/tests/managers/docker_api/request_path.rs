@@ -23,8 +23,10 @@ use skep_manager::{
     docker_api,
     options::{DockerAddress, DockerOptions},
 };
-use skep_node::control_socket;
-use skep_node::request_path::{RequestPath, Switch};
+use skep_node::{
+    control_socket,
+    request_path::{RequestPath, Switch},
+};
 use skep_proto::swarmkit::{ListConfigsRequest, control_client::ControlClient};
 use skep_testkit::{
     skepd_process::{SkepdCluster, SkepdOptions, free_loopback},

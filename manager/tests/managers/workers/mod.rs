@@ -4,8 +4,9 @@
 mod moves;
 mod scene;
 
-use scene::Scene;
 use skep_proto::swarmkit::{TaskState, node_spec::Availability, update_status::UpdateState};
+
+use scene::Scene;
 
 const WORKERS: usize = 20;
 /// Tasks of the service before and after each operation.

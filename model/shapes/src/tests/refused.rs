@@ -3,8 +3,7 @@
 use serde_json::json;
 use skep_proto::swarmkit;
 
-use crate as shapes;
-use crate::json::read;
+use crate::{self as shapes, json::read};
 
 fn service(template: serde_json::Value, more: serde_json::Value) -> String {
     let mut spec = json!({ "Name": "web", "TaskTemplate": template });

@@ -14,8 +14,7 @@ use skep_proto::{
 };
 use skep_testkit::messages::{filled::message, random, read};
 
-use crate as shapes;
-use crate::json;
+use crate::{self as shapes, json};
 
 const SPECS: u64 = 100;
 

@@ -8,11 +8,13 @@ use std::{
 };
 
 use skep_objects::cron::is_scheduled;
-use skep_proto::canary::{awaits_promotion, is_holding, step_message};
-use skep_proto::interned::Interned;
-use skep_proto::swarmkit::{
-    Node, NodeStatus, Service, ServiceSpec, Task, TaskSpec, TaskState, UpdateConfig, node_status,
-    service_spec::Mode, task_spec::Runtime, update_status::UpdateState,
+use skep_proto::{
+    canary::{awaits_promotion, is_holding, step_message},
+    interned::Interned,
+    swarmkit::{
+        Node, NodeStatus, Service, ServiceSpec, Task, TaskSpec, TaskState, UpdateConfig,
+        node_status, service_spec::Mode, task_spec::Runtime, update_status::UpdateState,
+    },
 };
 
 pub use self::stability::Stability;

@@ -5,10 +5,14 @@ use std::collections::BTreeMap;
 use skep_raft::{Member, RaftId};
 
 use super::*;
-use crate::core::chain::Kind;
-use crate::core::consenters::{Consenter, tests::consenter};
-use crate::core::limits::Limits;
-use crate::wire;
+use crate::{
+    core::{
+        chain::Kind,
+        consenters::{Consenter, tests::consenter},
+        limits::Limits,
+    },
+    wire,
+};
 
 const LIMITS: Limits = Limits {
     messages_max: 2,

@@ -1,8 +1,7 @@
 //! What a service refers to must be there when it is written.
 
 use prost::Message;
-use skep_objects::network::is_ingress;
-use skep_objects::quote::shown;
+use skep_objects::{network::is_ingress, quote::shown};
 use skep_proto::swarmkit::{
     Config, Network, Secret, ServiceSpec, privileges::credential_spec::Source, task_spec::Runtime,
 };

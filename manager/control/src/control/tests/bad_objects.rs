@@ -1,6 +1,7 @@
 //! Bad specs of everything that is not a service: for each rule the code and the text, and nothing
 //! left behind.
 
+use Code::{AlreadyExists, InvalidArgument as Bad, NotFound, PermissionDenied, Unimplemented};
 use skep_proto::{
     prost_types::Duration as WireDuration,
     swarmkit::{
@@ -12,7 +13,6 @@ use skep_proto::{
 };
 
 use super::*;
-use Code::{AlreadyExists, InvalidArgument as Bad, NotFound, PermissionDenied, Unimplemented};
 
 /// Holds a refusal against the code and the beginning of the text.
 fn check(refused: (Code, String), (code, text): (Code, &str)) {

@@ -1,8 +1,10 @@
 //! Networks and their addresses.
 
 use ipnet::IpNet;
-use skep_objects::network::{INTERNAL_LABEL, PREDEFINED_LABEL};
-use skep_objects::quote::shown;
+use skep_objects::{
+    network::{INTERNAL_LABEL, PREDEFINED_LABEL},
+    quote::shown,
+};
 use skep_proto::swarmkit::{
     IpamConfig, NetworkSpec, ipam_config::AddressFamily, network_spec::ConfigFrom,
 };

@@ -11,9 +11,9 @@ use skep_proto::{
     swarmkit::{Node, NodeRole},
 };
 use skep_scheduler::placement::is_ready;
+use skep_services::pairing::{constraint_form, managers_without_pairs, worker_only_services};
 
 use super::{Facts, name, nodes::shown};
-use skep_services::pairing::{constraint_form, managers_without_pairs, worker_only_services};
 
 /// Daemons that cannot pair with their engine.
 pub fn engines(facts: &Facts<'_>) -> Vec<Finding> {

@@ -1,5 +1,6 @@
 //! Services with fewer tasks than they should have.
 
+use skep_control::control::service_status;
 use skep_diagnosis::{Finding, Severity, finding::command};
 use skep_objects::{cron::is_scheduled, names, service::is_global};
 use skep_proto::{
@@ -7,12 +8,11 @@ use skep_proto::{
     skep::{ExplainResponse, TaskExplanation},
     swarmkit::{Service, TaskState, service_spec::Mode},
 };
+use skep_services::scheduling::{Subject, explain};
 use skep_shapes::words::capitalized;
 use skep_store::Tables;
 
 use super::Facts;
-use skep_control::control::service_status;
-use skep_services::scheduling::{Subject, explain};
 
 const ID: &str = "service-replicas";
 /// Services that are explained: each explanation reads every task.

@@ -16,11 +16,11 @@ use skep_proto::{
     swarmkit::{Service, Task},
 };
 use skep_resources::job_schedule;
+use skep_services::workloads::notes;
 use skep_shapes::words::capitalized;
 use skep_store::Tables;
 
 use super::{Facts, rollouts::LISTED_MAX};
-use skep_services::workloads::notes;
 
 fn of_services<F: IntoIterator<Item = Finding>>(
     facts: &Facts<'_>,

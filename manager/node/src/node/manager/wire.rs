@@ -4,13 +4,14 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use rand::{SeedableRng as _, rngs::StdRng};
-
 use skep_api::{ChannelPool, Gateway, GatewayContext, Health, routes::Listener};
 use skep_ca::{Clock, KeyFile, SecurityConfig};
+use skep_control::random::RandomSource;
 use skep_proto::swarmkit::node_spec::Availability;
 use skep_raft::NodeHandle;
 use skep_raft_group::RaftGroup;
 use skep_relay::{OwnManager, Relay, Term};
+use skep_services::gossip;
 use skep_store::Store;
 use tokio::{runtime::Handle, sync::watch, task::JoinHandle, time::timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -34,8 +35,6 @@ use crate::{
         watchdog::Watchdog,
     },
 };
-use skep_control::random::RandomSource;
-use skep_services::gossip;
 
 /// How long a manager that ends waits for the last answers of its listener. If the process ended
 /// before, a follower could not tell that the write which it forwarded was refused, and would not

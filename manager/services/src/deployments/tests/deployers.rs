@@ -1,6 +1,7 @@
 //! Deployments of users who are no administrators.
 
 use skep_client::identity::Identity;
+use skep_control::origin::Author;
 use skep_deployer::references::container;
 use skep_proto::{
     prost_types::Timestamp,
@@ -9,7 +10,6 @@ use skep_proto::{
 };
 
 use super::world::*;
-use skep_control::origin::Author;
 
 async fn deployer(world: &World) -> Author {
     let digest = [7; 32];

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use skep_control::control::{errors::ControlError, payload, service};
 use skep_proto::{
     skep::{DeploymentRequest, StackFile},
     swarmkit::{Config, Resource, Secret, Service},
@@ -9,7 +10,6 @@ use skep_proto::{
 use tokio::time::sleep;
 
 use super::{random::deploy_as_predicted, world::*};
-use skep_control::control::{errors::ControlError, payload, service};
 
 fn version(image: &str) -> DeploymentRequest {
     shop([service("a", image)])

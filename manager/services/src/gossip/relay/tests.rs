@@ -6,9 +6,10 @@ use skep_proto::{
     prost_types::Timestamp,
     swarmkit::{Meta, NodeStatus},
 };
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-
-use tokio::net::{TcpListener, TcpStream};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::{TcpListener, TcpStream},
+};
 
 use super::*;
 

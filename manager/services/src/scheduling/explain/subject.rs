@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use skep_control::control::service_status;
 use skep_objects::{
     cron::is_scheduled,
     task::{created_at, is_wanted},
@@ -25,7 +26,6 @@ use skep_proto::{
 use skep_store::{By, Tables};
 
 use super::reason::restart_command;
-use skep_control::control::service_status;
 
 /// One task, or the tasks of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

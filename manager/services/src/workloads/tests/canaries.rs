@@ -1,5 +1,6 @@
 //! Canary updates, and the progress deadline.
 
+use skep_control::control::payload;
 use skep_proto::skep::{
     AbortCanariesRequest, CanarySelector, DeploymentState, PromoteCanariesRequest,
     canary_selector::Target, workloads_server::Workloads as _,
@@ -9,7 +10,6 @@ use update_config::FailureAction;
 
 use super::*;
 use crate::deployments::tests::world::{rollback, shop};
-use skep_control::control::payload;
 
 const GATED: &[&str] = &[
     "skep.canary=1",

@@ -9,6 +9,7 @@ mod sticky;
 
 use std::{sync::Arc, time::Duration};
 
+use skep_control::control::service;
 use skep_deployer::references::container;
 use skep_objects::task::{is_alive, state};
 use skep_proto::swarmkit::{service_spec::Mode, *};
@@ -20,7 +21,6 @@ use crate::{
     deployments::tests::world::{self, Wanted, World},
     scheduling::{Subject, explain},
 };
-use skep_control::control::service;
 
 async fn pass(seconds: u64) {
     tokio::time::sleep(Duration::from_secs(seconds)).await;

@@ -6,7 +6,6 @@ mod side;
 
 use std::collections::BTreeMap;
 
-use side::Side;
 use skep_ca::connect;
 use skep_proto::{skep::InitRequest, swarmkit::SessionMessage};
 use skep_testkit::{
@@ -15,6 +14,7 @@ use skep_testkit::{
 };
 
 use crate::docker::support::{PLAIN, docker, swarm_of};
+use side::Side;
 
 /// Intended differences.
 const ALLOWED: &[Allowed] = &[

@@ -84,7 +84,7 @@ impl LocalFirst {
         LocalFirst { local, remotes, dial }
     }
 
-    /// For processes that never run a manager.
+    /// Creates a connector for a process that never runs a manager.
     pub fn remotes_only(remotes: Arc<Remotes>, dial: Arc<dyn Dial>) -> LocalFirst {
         LocalFirst::new(watch::channel(None).1, remotes, dial)
     }

@@ -19,7 +19,7 @@ use tonic::{Code, Status, transport::Channel};
 
 use crate::{Dial, Remote};
 
-/// How often a node reports.
+/// The interval between a node's reports.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// The delay before the next attempt doubles from the first value to the second.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
@@ -31,7 +31,7 @@ const UNSUPPORTED_DELAY: Duration = Duration::from_secs(30);
 /// dropped when the call is over.
 pub type Answer = Arc<dyn Fn(NodeCommand, &str, Channel) -> BoxFuture<'static, ()> + Send + Sync>;
 
-/// What the links of a node use.
+/// The configuration of a node's links.
 #[derive(Clone)]
 pub struct LinkConfig {
     /// Connects to a manager.

@@ -24,7 +24,7 @@ use tonic::{Code, Status, Streaming, transport::Channel};
 
 use crate::executor::Executor;
 
-/// Delay before asking again for subscriptions, since a new leader needs a moment.
+/// Delay before asking again for subscriptions, because a new leader may not be ready yet.
 const LISTEN_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum delay after repeated failures. It doubles each time, because thousands of nodes ask.
 const LISTEN_INTERVAL_MAX: Duration = Duration::from_secs(32);

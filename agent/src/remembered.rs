@@ -42,7 +42,7 @@ pub enum RememberError {
     TooLarge {
         /// The file.
         path: PathBuf,
-        /// Its size in bytes.
+        /// The size in bytes.
         size: u64,
     },
 }

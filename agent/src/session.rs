@@ -23,7 +23,7 @@ use crate::{
 
 /// Limit of the registration, and of each call (SwarmKit's limit).
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often the description is looked at.
+/// The interval between checks of the node's description.
 pub(crate) const DESCRIBE_INTERVAL: Duration = Duration::from_secs(20);
 /// Maximum message size. The first set of assignments has all secrets and configs of the node's
 /// tasks in one message, with up to 1 MiB each.

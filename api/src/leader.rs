@@ -11,12 +11,12 @@ pub enum Leader {
     Remote {
         /// `host:port` of its remote listener.
         addr: String,
-        /// Its node id.
+        /// The node ID.
         node_id: String,
     },
     /// No leader is known, or this manager was elected and has not caught up yet.
     Unknown {
-        /// For how many seconds.
+        /// The number of seconds for which this has lasted.
         for_ticks: u32,
     },
 }

@@ -50,11 +50,11 @@ fn is_ours(name: &HeaderName) -> bool {
 pub struct Claim {
     /// The caller's CN; blank without a certificate.
     pub node_id: String,
-    /// Its O; blank without a certificate.
+    /// The O of the caller's certificate; empty without one.
     pub cluster_id: String,
-    /// Its OUs; empty without a certificate.
+    /// The OUs of the caller's certificate; empty without one.
     pub units: Vec<String>,
-    /// Its address.
+    /// The address.
     pub remote_addr: String,
 }
 

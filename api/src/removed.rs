@@ -10,7 +10,7 @@ use tonic::{Code, Status};
 
 const TEXT: &str = "raft: member was removed from the cluster";
 
-/// What every refusal of a removed node says of it (SwarmKit's text).
+/// The text in every refusal of a removed node. It is SwarmKit's.
 pub const NODE_REMOVED: &str = "was removed from swarm";
 
 /// The error for a sender in the list of removed members. Never use it for one that is merely

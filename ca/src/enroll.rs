@@ -171,7 +171,7 @@ pub enum EnrollError {
     /// The issued certificate is invalid.
     #[error("the issued certificate cannot be used")]
     Verify(#[from] VerifyError),
-    /// The issued certificate is for somebody else.
+    /// The issued certificate is for another identity or key.
     #[error("the issued certificate cannot be used")]
     Security(#[from] SecurityError),
     /// Requesting the unlock key failed.

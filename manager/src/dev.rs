@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// Timeout for the start of each daemon.
-const START_TIME_MAX: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A temporary folder, deleted when it is dropped.
 struct Folder(PathBuf);
@@ -112,8 +112,8 @@ async fn form(
         local_engine::pair(&node, request).await?;
     }
     let workers = Fleet::join(fleet(), usize::from(options.workers)).await?;
-    engines.wait_until_registered(START_TIME_MAX).await?;
-    workers.wait_until_registered(START_TIME_MAX).await?;
+    engines.wait_until_registered(START_TIMEOUT).await?;
+    workers.wait_until_registered(START_TIMEOUT).await?;
     print_next_steps(&members, workers.workers().len(), &addr, &keys);
     Ok([engines, workers])
 }
@@ -167,7 +167,7 @@ async fn member(
     tasks.spawn(docker_api::run(docker, daemon.clone(), shutdown.clone()));
     let mut state = daemon.watch_state();
     let inactive = state.wait_for(|state| matches!(state, State::Inactive { .. }));
-    tokio::time::timeout(START_TIME_MAX, inactive).await??;
+    tokio::time::timeout(START_TIMEOUT, inactive).await??;
     Ok(Member { daemon, control })
 }
 

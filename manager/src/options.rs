@@ -274,7 +274,7 @@ pub enum Availability {
 }
 
 impl Availability {
-    /// As the wire has it.
+    /// Converts to the protocol's type.
     pub fn to_wire(self) -> skep_proto::swarmkit::node_spec::Availability {
         use skep_proto::swarmkit::node_spec::Availability as Wire;
         match self {

@@ -25,7 +25,7 @@ pub type BlockingRunner = fn(&mut dyn FnMut());
 
 static BLOCKING_RUNNER: OnceLock<BlockingRunner> = OnceLock::new();
 
-/// Has this process encode and decode long messages within `runner`, which lets other tasks go on
+/// Makes this process encode and decode long messages within `runner`, which lets other tasks run
 /// meanwhile. Only the program knows whether its runtime allows that. The first call counts.
 pub fn run_long_messages_with(runner: BlockingRunner) {
     BLOCKING_RUNNER.get_or_init(|| runner);

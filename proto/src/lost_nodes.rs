@@ -38,9 +38,9 @@ const PER_MINUTE_DEFAULT: NodeShare = NodeShare::Percent(1);
 /// A number of nodes (`20`), or a share of all nodes (`5%`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeShare {
-    /// So many.
+    /// A fixed number.
     Count(usize),
-    /// So many of a hundred, rounded up.
+    /// A percentage, rounded up.
     Percent(u8),
 }
 

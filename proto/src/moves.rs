@@ -29,7 +29,7 @@ pub const MAX_UNAVAILABLE_LABEL: &str = "skep.max-unavailable";
 /// Label of a service: when its tasks are spread evenly again without a request. The only value is
 /// [`REBALANCE_ON_RETURN`].
 pub const REBALANCE_LABEL: &str = "skep.rebalance";
-/// When a node has come back and stayed.
+/// The value that rebalances a service when a node has come back and stayed up.
 pub const REBALANCE_ON_RETURN: &str = "on-return";
 
 /// What happens to a node that is not empty at its deadline.
@@ -38,16 +38,16 @@ pub enum AtDeadline {
     /// It is drained: all its tasks are replaced at once.
     #[default]
     Drain,
-    /// It is active again.
+    /// The node becomes active again.
     Activate,
 }
 
-/// How a node is emptied.
+/// The options of a node's drain.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Drain {
-    /// When its tasks get no more time.
+    /// The time by which the node's tasks must have moved.
     pub deadline: Option<Timestamp>,
-    /// What happens then.
+    /// The action at the deadline.
     pub at_deadline: AtDeadline,
     /// The most of its tasks that move at a time.
     pub max_parallel: Option<u32>,
@@ -98,7 +98,7 @@ impl fmt::Display for Drain {
 /// Why a task moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MoveReason {
-    /// Its node is being emptied.
+    /// The task's node is being drained.
     Drain,
     /// The tasks are spread evenly again.
     Rebalance,

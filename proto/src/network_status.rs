@@ -12,7 +12,7 @@ use crate::generated::docker::engine::netextra::{Extra, GetNetworkExtraOptions, 
 const QUESTION: &str = "docker.engine.netextra.GetNetworkExtraOptions";
 const ANSWER: &str = "docker.engine.netextra.Extra";
 
-/// How full one subnet is. Numbers that are too large stand for themselves and everything above.
+/// The usage of one subnet. Counts saturate at their maximum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SubnetStatus {
     /// The subnet's address and the length of its prefix.
@@ -44,8 +44,7 @@ pub fn answer(subnets: impl IntoIterator<Item = SubnetStatus>) -> Any {
     pack(ANSWER, &Extra { ipam_status: subnets.into_iter().map(ipam_status).collect() })
 }
 
-/// What the `extra` of a network says; nothing if it says something else. Subnets that cannot be
-/// read are left out.
+/// Parses the `extra` of a network; `None` if it has another type. Invalid subnets are left out.
 pub fn read_answer(extra: Option<&Any>) -> Result<Option<Vec<SubnetStatus>>, DecodeError> {
     let Some(extra) = unpack::<Extra>(ANSWER, extra)? else { return Ok(None) };
     let status = |status: IpamStatus| {

@@ -15,7 +15,7 @@ pub enum StartError {
         "the raft log belongs to member {raft_id} already; restart that member, or delete the folder to create or join a group"
     )]
     NotEmpty {
-        /// That member.
+        /// The ID of the member.
         raft_id: RaftId,
     },
     /// Restart was requested, but there is no log.

@@ -28,7 +28,7 @@ pub enum EntryKind {
 /// A log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its index, starting at 1.
+    /// The index, starting at 1.
     pub index: u64,
     /// The term of the leader that appended it.
     pub term: u64,
@@ -157,7 +157,7 @@ impl StorageError {
         }
     }
 
-    /// The same error, but not transient.
+    /// Marks this error as permanent.
     pub(crate) fn into_final(self) -> StorageError {
         match self {
             StorageError::Io { action, source } => StorageError::Io {
@@ -212,7 +212,7 @@ pub enum StorageError {
     UnknownFormat {
         /// The file.
         what: String,
-        /// Its version.
+        /// The version.
         found: u32,
         /// The supported version.
         supported: u32,

@@ -14,9 +14,9 @@ use crate::{MembershipError, RaftId, Status};
 /// `RaftMember`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Member {
-    /// Its raft id.
+    /// The raft ID.
     pub raft_id: RaftId,
-    /// Its node id.
+    /// The node ID.
     pub node_id: String,
     /// `host:port` for its peers.
     pub addr: String,
@@ -66,7 +66,7 @@ impl Member {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
     members: BTreeMap<RaftId, Member>,
-    /// Those of the members that do not vote.
+    /// The members that do not vote.
     learners: BTreeSet<RaftId>,
     removed: BTreeSet<RaftId>,
 }
@@ -93,7 +93,7 @@ pub enum MembershipRuleError {
     NodeMismatch {
         /// The member.
         raft_id: RaftId,
-        /// Its node id.
+        /// The node ID.
         expected: String,
         /// The node id in the change.
         found: String,

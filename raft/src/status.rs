@@ -64,9 +64,9 @@ pub struct PeerProgress {
 pub struct Status {
     /// This member.
     pub own: RaftId,
-    /// Its role.
+    /// The role.
     pub role: Role,
-    /// Its term.
+    /// The term.
     pub term: u64,
     /// The known leader.
     pub leader: Option<RaftId>,

@@ -73,7 +73,7 @@ macro_rules! event {
                 match self { $(Event::$Kind(change) => change.action(),)* }
             }
 
-            /// Its id.
+            /// The ID.
             pub fn id(&self) -> Id {
                 match self { $(Event::$Kind(change) => change.id,)* }
             }

@@ -55,7 +55,7 @@ struct Pending {
     epoch: u64,
     ticket: u64,
     version: u64,
-    /// As in the log.
+    /// The encoded entry, as it is in the log.
     entry: Bytes,
     /// Size of the entry before packing.
     bytes: usize,

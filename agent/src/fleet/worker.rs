@@ -55,12 +55,12 @@ impl Worker {
         Worker { hostname, security, node, remotes, agent, renewals, running }
     }
 
-    /// Its host name.
+    /// The host name.
     pub fn hostname(&self) -> &str {
         &self.hostname
     }
 
-    /// Its node id.
+    /// The node ID.
     pub fn id(&self) -> &str {
         self.node.id()
     }

@@ -50,15 +50,15 @@ struct Seen {
 /// A task that was told to stop before it had ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stop {
-    /// Its node.
+    /// The node.
     pub node_id: String,
     /// The task.
     pub task: TaskId,
-    /// Its service.
+    /// The service.
     pub service_id: String,
-    /// Its slot.
+    /// The slot.
     pub slot: u64,
-    /// Its image.
+    /// The image.
     pub image: String,
 }
 

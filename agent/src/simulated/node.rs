@@ -31,9 +31,9 @@ use crate::{
 
 /// Settings of a simulated node.
 pub struct SimulatedNodeConfig {
-    /// Its node id.
+    /// The node ID.
     pub node_id: String,
-    /// Its node description.
+    /// The node description.
     pub description: NodeDescription,
     /// Seed of the scripts' random choices.
     pub seed: u64,
@@ -76,7 +76,7 @@ impl SimulatedNode {
         })
     }
 
-    /// Its node id.
+    /// The node ID.
     pub fn id(&self) -> &str {
         &self.config.node_id
     }

@@ -56,7 +56,7 @@ pub struct Script {
     pub stop: Duration,
     /// Time until it ends by itself; `None`: never.
     pub run: Option<Duration>,
-    /// Its exit code then.
+    /// The exit code at that time.
     pub exit: i32,
     /// The work that fails.
     pub fail: Option<Work>,

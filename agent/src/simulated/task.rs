@@ -20,17 +20,17 @@ const STOPPED_EXIT_CODE: i32 = 143;
 /// Properties of a task that do not change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskInfo {
-    /// The task id.
+    /// The task ID.
     pub id: TaskId,
     /// Its service's id; empty if it has none.
     pub service_id: String,
-    /// Its service's name.
+    /// The service's name.
     pub service_name: String,
     /// Its slot; 0 for global services.
     pub slot: u64,
     /// The version of its service's spec.
     pub spec_version: u64,
-    /// Its image.
+    /// The image.
     pub image: String,
 }
 

@@ -10,7 +10,7 @@ use tokio::net::UnixListener;
 
 /// Only the owner may open it.
 const OWNER_MODE: u32 = 0o600;
-/// So may the members of a group.
+/// The mode of a socket that the members of a group may open too.
 const GROUP_MODE: u32 = 0o660;
 
 /// Why a socket cannot be created.
@@ -81,7 +81,7 @@ impl SocketFile {
         SocketFile { path: path.to_owned(), inode: None }
     }
 
-    /// Where it is.
+    /// The path of the socket.
     pub fn path(&self) -> &Path {
         &self.path
     }

@@ -1,5 +1,5 @@
-//! Checks whether a candidate is reachable from here, and caches the result for a moment. An
-//! election asks for it several times, and a vote should not wait for another round trip.
+//! Checks whether a candidate is reachable from here, and caches the result briefly. An election
+//! asks for it several times, and a vote should not wait for another round trip.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,6 +1,5 @@
-//! Finds out whether the process at a peer's address is gone. The system there answers for it,
-//! however busy it is: it accepts connections for a process that listens, and refuses them if
-//! nobody does.
+//! Finds out whether the process at a peer's address is gone. The peer's kernel answers however
+//! busy the process is: it accepts connections while a process listens, and refuses them otherwise.
 
 use std::{
     io::{self, ErrorKind},
@@ -23,7 +22,8 @@ const ANSWER_MAX: Duration = Duration::from_millis(150);
 const OPEN_MIN: Duration = Duration::from_millis(200);
 /// Delay after a connection that was closed at once …
 const RETRY_DELAY: Duration = Duration::from_millis(5);
-/// … and how many of them prove that the process goes on, for about a second.
+/// The number of such connections that proves that the process is still running; about a second's
+/// worth.
 const CLOSED_MAX: usize = 200;
 
 /// Whether the process at `addr` is gone: connections are refused, or nothing answers. Safe to

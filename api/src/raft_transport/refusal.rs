@@ -63,7 +63,7 @@ impl Refusals {
         });
     }
 
-    /// The peer takes messages, or is none any more.
+    /// Forgets the refusal of a peer that accepts messages again, or is no longer a member.
     pub fn clear(&self, peer: RaftId) {
         self.0.send_if_modified(|all| all.remove(&peer).is_some());
     }

@@ -1,4 +1,4 @@
-//! The table of gRPC services. The roles that may call a method stand in its `.proto` file.
+//! The table of gRPC services. The roles that may call a method are in its `.proto` file.
 //!
 //! SwarmKit's services are offered as SwarmKit offers them: a worker may call any manager, and on
 //! the remote listener each manager answers the control API itself.
@@ -23,7 +23,7 @@ const CLIENTS_ONLY: Listeners = Listeners { remote: Absent, local: Here };
 /// Only for other nodes.
 const NODES_ONLY: Listeners = Listeners { remote: Here, local: Absent };
 
-/// One service. Methods are named without their service, and `Get*` stands for all with a prefix.
+/// One service. Methods are named without their service, and `Get*` matches a prefix.
 pub(super) struct Service {
     pub name: &'static str,
     pub listeners: Listeners,

@@ -43,7 +43,7 @@ pub enum RotationRefusal {
         "there is no external CA for the {0} root CA certificate, whose key is not in the cluster; name one"
     )]
     NoExternalCa(WhichRoot),
-    /// Neither root's key is in the cluster, so nobody could cross-sign.
+    /// Neither root's key is in the cluster, so the new root cannot be cross-signed.
     #[error(
         "rotating from one external root CA straight to another is not supported; rotate to one with a key in between"
     )]
@@ -86,7 +86,7 @@ impl std::fmt::Display for WhichRoot {
 /// candidates is enough; without one, the change is rejected.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RequiredExternalCa {
-    /// For the error message.
+    /// The root that the error message names.
     pub which: WhichRoot,
     /// The root as PEM.
     pub root: Bytes,

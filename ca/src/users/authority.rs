@@ -49,7 +49,7 @@ pub struct UserCa {
 pub struct ClientCertificate {
     /// The certificate in DER form.
     pub der: Vec<u8>,
-    /// The same in PEM form.
+    /// The certificate in PEM form.
     pub pem: String,
     /// The key in PEM form.
     pub key: Zeroizing<String>,
@@ -76,7 +76,7 @@ impl UserCa {
         })
     }
 
-    /// Its certificate in PEM form.
+    /// The certificate in PEM form.
     pub fn pem(&self) -> String {
         String::from_utf8_lossy(&PemBlock::new("CERTIFICATE", self.certificate.to_vec()).encode())
             .into_owned()

@@ -73,12 +73,12 @@ impl UserToken {
         &self.0[TOKEN_PREFIX.len() + 2 * (DIGITS + 1)..]
     }
 
-    /// What managers store of it.
+    /// The digest that managers store.
     pub fn digest(&self) -> [u8; 32] {
         credential_digest(self.0.as_bytes())
     }
 
-    /// Its text.
+    /// The text.
     pub fn expose(&self) -> &str {
         &self.0
     }

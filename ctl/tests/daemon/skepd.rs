@@ -10,7 +10,7 @@ use std::{
 /// The program under test.
 pub const SKEP: &str = env!("CARGO_BIN_EXE_skep");
 /// Timeout for initializing the swarm, on a busy machine.
-const START_TIME_MAX: &str = "60s";
+const START_TIMEOUT: &str = "60s";
 
 /// A manager with a swarm of its own, in a temporary folder.
 pub struct Daemon {
@@ -43,7 +43,7 @@ impl Daemon {
             .unwrap();
         let socket = folder.path().join("control.sock");
         let daemon = Daemon { process, folder, socket, said: Vec::new() };
-        let ready = daemon.run(&format!("skep status --wait {START_TIME_MAX}"));
+        let ready = daemon.run(&format!("skep status --wait {START_TIMEOUT}"));
         assert!(ready.status.success(), "{}{}", text(&ready), daemon.log());
         daemon.await_own_session();
         daemon

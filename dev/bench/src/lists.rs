@@ -54,7 +54,7 @@ struct Measured {
     target: String,
     /// Of `skep task ls`.
     seconds: f64,
-    /// Its peak memory.
+    /// The peak memory.
     client_mib: f64,
     /// The follower's peak memory under the listers, above what it had before any list.
     follower_mib: f64,

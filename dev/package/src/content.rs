@@ -9,7 +9,7 @@ use anyhow::{Context as _, ensure};
 pub struct InstalledFile {
     /// Where it goes, without the leading slash.
     pub path: String,
-    /// Its permissions.
+    /// The permissions.
     pub mode: u32,
     /// What is in it.
     pub data: Vec<u8>,

@@ -21,7 +21,7 @@ use tempfile::TempDir;
 use crate::support::packages;
 
 /// Timeout for initializing the swarm, on a busy machine.
-const START_TIME_MAX: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A root folder with a shell and the libraries that the packages depend on.
 fn bare_root() -> TempDir {
@@ -80,7 +80,7 @@ fn found_a_swarm(root: &Path, bin: &str) {
     let _daemon = Daemon(daemon.unwrap());
     let skep = |arguments: &[&str]| run(inside(root, &format!("{bin}/skep")).args(arguments));
     let await_answer = |arguments: &[&str], expected: &str| {
-        let answered = until_blocking(expected, START_TIME_MAX, || match skep(arguments) {
+        let answered = until_blocking(expected, START_TIMEOUT, || match skep(arguments) {
             Ok(said) if said == expected => Ok(()),
             Ok(said) => Err(said),
             Err(error) => Err(error.to_string()),

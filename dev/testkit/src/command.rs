@@ -21,7 +21,7 @@ pub enum CommandError {
     Failed {
         /// The command line.
         command: String,
-        /// Its output.
+        /// The output.
         output: String,
     },
 }

@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use super::{error::ApiError, reply::Json};
-use crate::backend::{ANSWER_TIME_MAX, FirstPage, Paged, Pages};
+use crate::backend::{ANSWER_TIMEOUT, FirstPage, Paged, Pages};
 
 /// The longest list that is serialized on an async thread. Thousands of objects would delay the
 /// heartbeats of workers.
@@ -41,7 +41,7 @@ impl Permits {
 
     /// Waits for a permit.
     pub async fn take(&self) -> Result<OwnedSemaphorePermit, ApiError> {
-        let permit = timeout(ANSWER_TIME_MAX, self.0.clone().acquire_owned()).await;
+        let permit = timeout(ANSWER_TIMEOUT, self.0.clone().acquire_owned()).await;
         permit.ok().and_then(Result::ok).ok_or_else(|| {
             let text =
                 "too many clients ask for all tasks; try again, or filter by service or node";

@@ -17,7 +17,7 @@ use crate::{client::connect, options::BenchOptions};
 
 const ORDERERS: usize = 3;
 /// Timeout for the start of the orderers.
-const START_TIME_MAX: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Not measured: opens connections and fills caches.
 const WARM_UP: Duration = Duration::from_secs(1);
 /// The unit of CPU time in /proc, the same on every architecture.
@@ -137,7 +137,7 @@ fn cpu(processes: &[Process]) -> anyhow::Result<f64> {
 }
 
 async fn await_leader(processes: &[Process]) -> anyhow::Result<usize> {
-    let deadline = Instant::now() + START_TIME_MAX;
+    let deadline = Instant::now() + START_TIMEOUT;
     while Instant::now() < deadline {
         let mut leaders = Vec::new();
         for process in processes {
@@ -152,7 +152,7 @@ async fn await_leader(processes: &[Process]) -> anyhow::Result<usize> {
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    anyhow::bail!("no leader within {START_TIME_MAX:?}")
+    anyhow::bail!("no leader within {START_TIMEOUT:?}")
 }
 
 /// One stream of envelopes. Returns the time and latency of each answer.

@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay between retries.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Connection timeout.
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of a message: a block has at most 1.5 MiB.
 const MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -36,7 +36,7 @@ pub fn connect(addr: &str) -> anyhow::Result<OrdererClient<Channel>> {
     let endpoint = Endpoint::from_shared(format!("http://{addr}"));
     let endpoint =
         endpoint.with_context(|| format!("invalid address {addr:?}: expected HOST:PORT"))?;
-    let channel = endpoint.connect_timeout(CONNECT_TIME_MAX).connect_lazy();
+    let channel = endpoint.connect_timeout(CONNECT_TIMEOUT).connect_lazy();
     Ok(OrdererClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX))
 }
 

@@ -20,7 +20,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use options::{Command, Options, ServeOptions};
 
 /// Timeout for blocking work at the end.
-const END_TIME_MAX: Duration = Duration::from_secs(2);
+const END_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Exit code after the orderer was removed from its chain, when a restart is useless.
 const EXIT_REMOVED: u8 = 3;
@@ -34,7 +34,7 @@ fn main() -> ExitCode {
         .and_then(|runtime| {
             let outcome = runtime.block_on(execute(options));
             // A snapshot may be waiting for the ledger, which is not written any more.
-            runtime.shutdown_timeout(END_TIME_MAX);
+            runtime.shutdown_timeout(END_TIMEOUT);
             outcome
         });
     match outcome {

@@ -12,7 +12,7 @@ use skep_store::{Kind, Tables};
 /// The longest exception.
 const EXCEPTION_BYTES_MAX: usize = 512;
 
-/// Stands for a name in help texts and refusals.
+/// The placeholder for a name in help texts and refusals.
 pub(crate) const ANY_NAME: &str = "NAME";
 /// The replicas of a service, unless the policy says otherwise.
 const DEFAULT_REPLICAS_MAX: u64 = 100;
@@ -64,7 +64,7 @@ pub enum Exception {
     Shared(Kind, String),
     /// Published ports; 0 for those that the managers choose.
     Ports(RangeInclusive<u32>),
-    /// A host name in the rules of a proxy; `*.example.org` stands for one label before it.
+    /// A host name in the rules of a proxy; `*.example.org` matches one label before the domain.
     Host(String),
     /// A capability, without `CAP_`.
     Capability(String),

@@ -16,7 +16,7 @@ use crate::Refusal;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Principal {
     pub name: String,
-    /// Its own, and those of its groups.
+    /// The user's own grants, and those of its groups.
     pub grants: Vec<Grant>,
     /// The ID of its credential; empty without one.
     pub credential: String,

@@ -80,7 +80,7 @@ impl Tasks {
             return false;
         }
         let may_deploy = scope.may(Deploy, stack_of_task(task));
-        // They may be the defaults of the cluster.
+        // The options may be the defaults of the cluster.
         task.log_driver.iter_mut().for_each(|driver| driver.options.clear());
         let Some(spec) = &mut task.spec else { return true };
         match self.0.get(&task.service_id).filter(|(whole, _)| !may_deploy && whole == spec) {

@@ -125,7 +125,7 @@ fn stored<T: Object>(tables: &Tables, id_or_name: &str) -> Target {
     found.map_or_else(|| named(id_or_name), |object| annotated(object.annotations()))
 }
 
-/// What is notable about an update.
+/// Describes an update for the audit log.
 fn update(tables: &Tables, request: &swarmkit::UpdateServiceRequest) -> String {
     let old =
         tables.get_text::<Service>(&request.service_id).and_then(|service| service.spec.as_ref());

@@ -25,7 +25,7 @@ use super::{
 /// Why an allocation failed. Nothing was allocated.
 #[derive(Debug)]
 pub(super) enum AllocError {
-    /// It cannot be had now.
+    /// The allocation is not possible now.
     Blocked(BlockReason),
     /// The store's own refusal.
     Store(StoreError),

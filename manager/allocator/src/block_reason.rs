@@ -20,9 +20,9 @@ pub enum BlockReason {
     PortTaken {
         /// The port.
         port: u32,
-        /// Its protocol's name.
+        /// The protocol's name.
         protocol: &'static str,
-        /// Its protocol's number.
+        /// The protocol's number.
         protocol_number: i32,
         /// The service that uses it.
         holder: ServiceId,

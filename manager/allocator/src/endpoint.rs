@@ -189,7 +189,7 @@ pub(super) fn add_freed(old: &Service, new: Option<&Service>, freed: &mut BTreeS
     }
 }
 
-/// Whether its name stands for a virtual address, and not for those of its tasks.
+/// Whether the service's name resolves to a virtual address, and not to those of its tasks.
 fn is_virtual(service: &Service) -> bool {
     asked(service).is_none_or(|spec| spec.mode() == ResolutionMode::Vip)
 }

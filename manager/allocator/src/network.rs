@@ -38,7 +38,7 @@ pub(super) enum Kind<'a> {
 }
 
 impl Kind<'_> {
-    /// Of this network.
+    /// The kind of this network.
     pub fn of(network: &Network) -> Kind<'_> {
         let asked = network.spec.as_ref().and_then(|spec| spec.driver_config.as_ref());
         let name = network.driver_state.as_ref().or(asked).map_or("", |driver| &driver.name);
@@ -150,7 +150,7 @@ fn overlay(
     options.insert(VXLAN_IDS_OPTION.to_owned(), ids.join(","));
     let or = |given: String, got: String| if given.is_empty() { got } else { given };
     let configs = configs.into_iter().zip(&subnets).map(|(config, subnet)| IpamConfig {
-        // Without host bits, which engines refuse.
+        // Engines refuse a subnet with host bits.
         subnet: subnet.net.to_string(),
         range: subnet.range.map(|range| range.to_string()).unwrap_or_default(),
         gateway: or(config.gateway, subnet.gateway.to_string()),

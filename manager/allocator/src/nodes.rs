@@ -27,7 +27,7 @@ pub(super) struct InUse {
 }
 
 impl InUse {
-    /// As the tables have it.
+    /// Reads the usage from the tables.
     pub fn of(tables: &Tables) -> InUse {
         let mut in_use = InUse::default();
         for task in tables.all::<Task>() {

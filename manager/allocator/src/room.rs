@@ -30,7 +30,7 @@ pub const REPLACE_INGRESS: &str = "replace the ingress network with a larger one
 pub struct NetworkRoom {
     /// The network's ID.
     pub id: String,
-    /// Its name.
+    /// The name.
     pub name: String,
     /// Whether published ports use it.
     pub is_ingress: bool,
@@ -38,7 +38,7 @@ pub struct NetworkRoom {
     pub subnets: Vec<IpNet>,
     /// The number of addresses that can be allocated.
     pub total: u128,
-    /// How many of them are free.
+    /// The number of free addresses.
     pub free: u128,
 }
 

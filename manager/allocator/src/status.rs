@@ -72,7 +72,7 @@ impl AllocatorStatus {
         self.0.waiting.lock().len()
     }
 
-    /// Records what blocks addresses of a node; nothing if it has all.
+    /// Records why a node lacks addresses. An empty list clears the record.
     pub(super) fn node_waits(&self, node: NodeId, reasons: &[BlockReason]) {
         let mut waiting = self.0.waiting.lock();
         if reasons.is_empty() {

@@ -16,7 +16,7 @@ use super::{
 pub struct AllocationView(Allocations);
 
 impl AllocationView {
-    /// Of these tables.
+    /// Reads the allocations from the tables.
     pub fn of(tables: &Tables) -> AllocationView {
         AllocationView(Allocations::of(tables))
     }

@@ -13,7 +13,7 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 /// have any characters.
 const ENTRANCE_KEY: &str = "skep-entrance-bin";
 
-/// The same for its identity, unless that is root.
+/// The metadata that carries the identity of a forwarded call, unless that is root.
 const IDENTITY_KEY: &str = "skep-identity-bin";
 
 /// Who made a call.

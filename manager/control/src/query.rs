@@ -15,7 +15,7 @@ use tonic::{Response, Status};
 use crate::control::errors::ControlError;
 
 /// A caller that does not read its answer holds up the others for no longer than this.
-const SEND_TIME_MAX: Duration = Duration::from_secs(5);
+const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the queries of one service. Clones share the limit.
 #[derive(Clone)]
@@ -32,7 +32,7 @@ impl QueryPool {
         QueryPool { store, group: Some(group), room: Arc::new(Semaphore::new(at_once_max)) }
     }
 
-    /// The same pool without read barriers.
+    /// Returns this pool without read barriers.
     pub fn stale(&self) -> QueryPool {
         QueryPool { group: None, ..self.clone() }
     }
@@ -65,7 +65,7 @@ impl QueryPool {
         response.extensions_mut().insert(UntilSent(sent.clone().drop_guard().into()));
         tokio::spawn(async move {
             let _turn = turn;
-            timeout(SEND_TIME_MAX, sent.cancelled()).await
+            timeout(SEND_TIMEOUT, sent.cancelled()).await
         });
         Ok(response)
     }
@@ -86,6 +86,6 @@ mod tests {
         let _unsent = pool.run(|_| Ok(())).await.unwrap();
         assert_eq!(start.elapsed(), Duration::ZERO);
         pool.run(|_| Ok(())).await.unwrap();
-        assert_eq!(start.elapsed(), SEND_TIME_MAX);
+        assert_eq!(start.elapsed(), SEND_TIMEOUT);
     }
 }

@@ -33,7 +33,7 @@ const ERROR_CHARS_MAX: usize = 300;
 /// job. After a smaller correction, the job waits so that no due time runs twice.
 const FUTURE_SECONDS_MAX: i64 = 24 * 60 * 60;
 
-/// When to look at a job again.
+/// The time of a job's next check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     /// Not before it changes.

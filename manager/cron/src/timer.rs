@@ -61,7 +61,7 @@ pub async fn run(store: Store, clock: Clock) {
     }
 }
 
-/// When to look at which job.
+/// The time of each job's next check.
 #[derive(Default)]
 struct Timer {
     /// Now.
@@ -69,7 +69,7 @@ struct Timer {
     /// At the next poll.
     polled: BTreeSet<ServiceId>,
     due: BTreeMap<ServiceId, i64>,
-    /// The same, in order of time.
+    /// The same entries, in order of time.
     by_time: BTreeSet<(i64, ServiceId)>,
 }
 

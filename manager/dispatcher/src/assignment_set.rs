@@ -50,7 +50,7 @@ pub(super) struct AssignmentSet {
 }
 
 impl AssignmentSet {
-    /// Nothing was sent yet.
+    /// Creates the set of a node that has received nothing yet.
     pub fn new(node: NodeId) -> AssignmentSet {
         AssignmentSet {
             node,

@@ -46,7 +46,7 @@ pub enum Hold {
     Many(NodeCounts),
     /// More than half are silent.
     Most(NodeCounts),
-    /// None is left that could take over.
+    /// No node is left that could take over the tasks.
     All(NodeCounts),
     /// Others keep coming back, as they do when the managers are overloaded.
     Returning(NodeCounts),

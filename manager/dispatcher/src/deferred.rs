@@ -51,12 +51,12 @@ pub(super) struct DeferredTasks {
 }
 
 impl DeferredTasks {
-    /// Without tasks.
+    /// Creates an empty set.
     pub fn new(session: Arc<Session>) -> DeferredTasks {
         DeferredTasks { session, since: HashMap::new() }
     }
 
-    /// Whether to defer the task. Ask again in a moment. The delay is limited, because a full
+    /// Whether to defer the task; if so, ask again later. The delay is limited, because a full
     /// network has no load balancer address to wait for.
     pub fn defers(&mut self, id: TaskId, task: &Task) -> bool {
         if !is_attachment(task) {

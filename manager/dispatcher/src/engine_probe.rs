@@ -25,7 +25,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::{leadership::Leadership, sessions::Session};
 
-/// How often silent engines are looked for.
+/// The interval between checks for silent engines.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Attempts to reach a machine that does not answer.
 const ATTEMPTS: u32 = 3;

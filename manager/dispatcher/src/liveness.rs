@@ -119,7 +119,7 @@ pub enum Expired {
     Silent {
         /// The node.
         node: NodeId,
-        /// Its session.
+        /// The session.
         session: Option<SessionId>,
     },
     /// It stays unknown for now, because too many nodes fell silent together. Reported once.
@@ -289,7 +289,7 @@ impl Liveness {
         !self.are_deadlines_extended(now) && (expired || held)
     }
 
-    /// What has happened by `now`, in order.
+    /// Returns the events up to `now`, in order.
     pub fn sweep(&mut self, now: Duration, limits: &LostNodeLimits) -> Vec<Expired> {
         let mut expired = Vec::new();
         if self.are_deadlines_extended(now) {

@@ -39,7 +39,7 @@ pub(super) async fn run(leadership: &Leadership) {
     }
 }
 
-/// When which reports are due.
+/// The times at which reports are due.
 struct WriteSchedule {
     /// The time of the last write.
     wrote: Instant,

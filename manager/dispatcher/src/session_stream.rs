@@ -57,7 +57,7 @@ impl SessionStream {
             return Some((Err(end.into()), None));
         }
         if self.sent.is_none() {
-            // A new cluster has no network keys for a moment, and engines fail without them.
+            // A new cluster briefly has no network keys, and engines fail without them.
             let keys = self.cluster_info.wait_for(|cluster_info| !cluster_info.keys.is_empty());
             let _ = timeout(KEYS_TIMEOUT, keys).await;
         }

@@ -19,7 +19,7 @@ use tracing_subscriber::{
 const QUEUED_LINES_MAX: usize = 16_384;
 const DROP_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum LogFormat {
     /// For people.

@@ -36,7 +36,7 @@ use crate::{
 /// Connections at once; Prometheus needs one.
 const CONNECTIONS_MAX: usize = 16;
 /// Timeout for a request's head, so that idle connections do not block others.
-const HEADER_TIME_MAX: std::time::Duration = std::time::Duration::from_secs(10);
+const HEADER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct ByState {
@@ -83,7 +83,7 @@ pub async fn serve(listener: TcpListener, daemon: Daemon, shutdown: Cancellation
             });
             let connection = http1::Builder::new()
                 .timer(TokioTimer::new())
-                .header_read_timeout(HEADER_TIME_MAX)
+                .header_read_timeout(HEADER_TIMEOUT)
                 .serve_connection(TokioIo::new(stream), service);
             tokio::select! {
                 // A client that breaks off is its own affair.
@@ -253,7 +253,7 @@ fn backups(registry: &mut Registry, schedule: ScheduleState) {
     registry.register("skep_backup_failures", "Backups that failed", failures);
 }
 
-/// How full networks are; only on the leader.
+/// Registers the address usage of networks, which only the leader knows.
 fn addresses(registry: &mut Registry, allocator: &AllocatorStatus, tables: &Tables) {
     let size = Family::<ByNetwork, Gauge>::default();
     let free = Family::<ByNetwork, Gauge>::default();

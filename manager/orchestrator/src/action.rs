@@ -32,7 +32,7 @@ use super::{
 /// fits into a proposal.
 const ACTION_BYTES_MAX: usize = PROPOSAL_BYTES_MAX / 2;
 
-/// One thing to do; one part of a batch, done whole or not at all.
+/// One atomic part of a batch.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Action {
     /// Look after a slot.

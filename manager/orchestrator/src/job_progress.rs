@@ -13,7 +13,7 @@ use super::restart::may_restart;
 /// The most completions that a job is tracked for: the most tasks that a service may ask for.
 const COMPLETIONS_MAX: usize = 1_000_000;
 
-/// Where one completion stands.
+/// The state of one completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CompletionState {
     /// Not started, or to be started again.

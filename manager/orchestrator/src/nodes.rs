@@ -36,11 +36,11 @@ pub(super) fn is_drained(node: &Node) -> bool {
 /// Whether a global service has a task on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Eligibility {
-    /// It should have one.
+    /// The node should have a task.
     Eligible,
     /// An existing task stays, but no new one is created.
     KeepsTask,
-    /// It should have none.
+    /// The node should have no task.
     Ineligible,
     /// The node was removed.
     NodeRemoved,

@@ -52,9 +52,9 @@ pub(super) fn attempts_max(task: &Task) -> Option<u64> {
 /// Why an ended task is not replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoRestartReason {
-    /// Its policy lets nothing be restarted.
+    /// The restart policy allows no restarts.
     PolicyNone,
-    /// It completed.
+    /// The task has completed.
     Done,
     /// It was restarted as often as its policy allows.
     AttemptsUsedUp(u64),

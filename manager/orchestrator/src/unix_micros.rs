@@ -14,7 +14,7 @@ use skep_proto::{
 pub(super) struct UnixMicros(i64);
 
 impl UnixMicros {
-    /// That much later.
+    /// Adds a duration.
     pub(super) fn after(self, time: Duration) -> UnixMicros {
         UnixMicros(self.0.saturating_add(i64::try_from(time.as_micros()).unwrap_or(i64::MAX)))
     }
@@ -36,7 +36,7 @@ impl UnixMicros {
         self <= now && now.since(self) < time
     }
 
-    /// That many microseconds after 1970 began.
+    /// Converts microseconds since the Unix epoch.
     pub(super) fn from_micros(micros: i64) -> UnixMicros {
         UnixMicros(micros)
     }

@@ -31,7 +31,7 @@ pub struct MemberState {
 }
 
 impl MemberState {
-    /// The address of its remote listener; nothing for a host name.
+    /// The IP address of the remote listener; `None` for a host name.
     pub fn ip(&self) -> Option<IpAddr> {
         self.addr.parse().ok().map(|addr: SocketAddr| addr.ip().to_canonical())
     }
@@ -78,7 +78,7 @@ pub enum RaftGroupError {
 /// What runs at the address of a manager from before a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FormerManager {
-    /// Nothing that answers.
+    /// No manager answers at the address.
     Absent,
     /// A member of this group.
     Member,

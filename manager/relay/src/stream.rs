@@ -42,7 +42,7 @@ pub const RESUMING_MAX: usize = 256;
 /// another one.
 pub const ELECTION_WAIT_MAX: Duration = Duration::from_secs(3);
 /// How long a stream may take to be resumed, with the wait for its turn.
-const RESUME_TIME_MAX: Duration = Duration::from_secs(20);
+const RESUME_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The streams of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,8 +52,8 @@ pub enum Kind {
     Subscriptions,
 }
 
-/// The same stream, which goes on after a change of leader. A session is open while its own stream
-/// exists.
+/// Wraps the stream so that it continues after a change of leader. A session is open while its own
+/// stream exists.
 pub fn resumable(relay: Relay, kind: Kind, session: Arc<Session>, body: Body) -> Body {
     if kind == Kind::Session {
         relay.0.sessions.open(session.clone());
@@ -97,7 +97,7 @@ impl http_body::Body for ResumableBody {
                     };
                     messages.add(frame.data_ref().map_or(&[], |data| data));
                     let is_lost = frame.trailers_ref().is_some_and(is_leader_lost);
-                    // Nothing can follow half a message.
+                    // A stream cannot be resumed in the middle of a message.
                     let Some(messages) = messages.whole().filter(|_| is_lost) else {
                         return Poll::Ready(Some(Ok(frame)));
                     };
@@ -145,7 +145,7 @@ impl Stream {
             // Boxed, because thousands of streams wait for their turns.
             Box::pin(self.reopen(id, messages)).await
         };
-        let resumed = relay.stop.run_until_cancelled(timeout(RESUME_TIME_MAX, resuming)).await?;
+        let resumed = relay.stop.run_until_cancelled(timeout(RESUME_TIMEOUT, resuming)).await?;
         let late = |_| Err(Status::deadline_exceeded("the new leader did not answer"));
         let log = |status: &Status| {
             let node = &*self.session.worker.node_id;

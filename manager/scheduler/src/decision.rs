@@ -27,11 +27,11 @@ pub const NODE_UNKNOWN: &str = "the node that has its data is unknown";
 /// One change of one task.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Decision {
-    /// It goes to the node.
+    /// Assigns the task to a node.
     Assign {
         /// The task.
         task: TaskId,
-        /// Its node.
+        /// The node.
         node: NodeId,
         /// The version of the node object that this was decided on.
         node_version: u64,
@@ -54,7 +54,7 @@ pub enum Decision {
     },
 }
 
-/// What became of a decision that still held.
+/// The result of a decision that was still valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// It was written.

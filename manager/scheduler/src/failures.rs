@@ -34,14 +34,14 @@ impl RecentFailures {
         times.push_back(at);
     }
 
-    /// How often tasks of the group failed on the node lately.
+    /// The number of recent failures of the group's tasks on the node.
     pub fn count(&self, group: GroupKey, node: NodeIndex, now: SystemTime) -> u32 {
         let times = self.groups.get(&group).and_then(|nodes| nodes.get(&node));
         let recent = |times: &Times| times.iter().filter(|at| is_recent(**at, now)).count();
         times.map_or(0, |times| u32::try_from(recent(times)).unwrap_or(u32::MAX))
     }
 
-    /// Whether tasks of the group failed anywhere lately.
+    /// Whether tasks of the group have recently failed on any node.
     pub fn any(&self, group: GroupKey) -> bool {
         self.groups.contains_key(&group)
     }

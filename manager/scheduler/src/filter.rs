@@ -19,19 +19,19 @@ use crate::placement::platform_matches;
 pub enum Filter {
     /// The node is ready and active.
     Ready,
-    /// It has the reserved resources.
+    /// The node has the reserved resources.
     Resources,
-    /// Its engine has the plugins.
+    /// The node's engine has the plugins.
     Plugins,
-    /// It meets the constraints.
+    /// The node meets the constraints.
     Constraints,
     /// The image runs on it.
     Platform,
-    /// Its ports are free.
+    /// The task's ports are free on the node.
     HostPorts,
     /// It runs fewer tasks of the service than it may.
     MaxReplicas,
-    /// It can mount the cluster volumes.
+    /// The node can mount the cluster volumes.
     Volumes,
     /// It has an address in the ingress network, if the task publishes ports there.
     Ingress,

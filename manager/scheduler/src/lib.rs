@@ -84,7 +84,7 @@ async fn load(view: View, clock: Clock) -> Option<SchedulerState> {
 
 /// Why the scheduler begins again.
 enum Stopped {
-    /// It fell behind the store.
+    /// The scheduler fell behind the store.
     Lagged,
     /// A write was refused, or its outcome is unknown, so the state may be wrong.
     Refused,

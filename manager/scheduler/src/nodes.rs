@@ -34,7 +34,7 @@ pub struct NodeInfo {
     ports: HashMap<HostPort, u32>,
     /// Tasks that hold something here.
     tasks: HashSet<TaskId>,
-    /// Those that are wanted.
+    /// The number of wanted tasks.
     active: u32,
 }
 
@@ -43,7 +43,7 @@ pub struct NodeInfo {
 pub struct TaskUsage {
     /// The task's group.
     pub spec: Arc<GroupSpec>,
-    /// Its own generic resources.
+    /// The task's generic resources.
     pub claimed: Vec<GenericResource>,
     /// The task is wanted.
     pub active: bool,
@@ -83,7 +83,7 @@ impl NodeInfo {
         self.free_generic.take(&usage.claimed);
     }
 
-    /// Its id.
+    /// The ID.
     pub fn id(&self) -> NodeId {
         self.id
     }
@@ -171,7 +171,7 @@ impl Nodes {
         self.slots.get(index as usize).and_then(Option::as_ref)
     }
 
-    /// Where the node with this id stands.
+    /// The index of the node with this ID.
     pub fn index_of(&self, id: &NodeId) -> Option<NodeIndex> {
         self.by_id.get(id).copied()
     }
@@ -199,7 +199,7 @@ impl Nodes {
         object: Arc<Node>,
         usages: impl Fn(&TaskId) -> Option<&'a TaskUsage>,
     ) -> NodeIndex {
-        // Never 0, which stands for no object.
+        // Skip 0, which means no object.
         self.revisions = self.revisions.checked_add(1).unwrap_or(1);
         let revision = self.revisions;
         if let Some(index) = self.index_of(&id)

@@ -221,7 +221,7 @@ struct Placement<'a> {
     changed_nodes: Option<&'a mut HashSet<NodeIndex>>,
     /// Tasks of the group's service on each node.
     counts: ServiceCounts,
-    /// How many more tasks the turn has.
+    /// The number of tasks that this turn may still place.
     room: usize,
     out: &'a mut Vec<Decision>,
 }

@@ -63,9 +63,9 @@ pub type HostPort = (i32, u32);
 /// A plugin that the node's engine must have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequiredPlugin {
-    /// As the engine reports it.
+    /// The kind, as the engine reports it.
     pub kind: PluginKind,
-    /// With or without the tag `:latest`.
+    /// The name, with or without the tag `:latest`.
     pub name: String,
 }
 
@@ -113,7 +113,7 @@ pub struct Requirements {
 }
 
 impl Requirements {
-    /// Of a task.
+    /// The requirements of a task.
     pub fn of(task: &Task) -> Requirements {
         let spec = task.spec.as_deref();
         let placement = spec.and_then(|spec| spec.placement.as_ref());

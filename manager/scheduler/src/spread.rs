@@ -30,7 +30,7 @@ pub struct Rank {
 }
 
 impl Rank {
-    /// Of a node.
+    /// The rank of a node.
     pub fn new(failures: u32, of_service: u32, active: u32, index: NodeIndex) -> Rank {
         let failures = if failures >= FAILURES_MAX { failures } else { 0 };
         Rank { failures, of_service, active, index }
@@ -55,7 +55,8 @@ pub enum Tree {
     Branches {
         /// Each with the tasks of the service in it.
         all: Vec<(u32, Tree)>,
-        /// Those that have room: tasks in it, its best node, where it stands in `all`.
+        /// The entries that have room: each with its number of tasks, its best node and its index
+        /// in `all`.
         order: BinaryHeap<Reverse<(u32, Rank, usize)>>,
     },
 }

@@ -34,24 +34,24 @@ const GROUPS_REMEMBERED_MAX: usize = 32;
 /// A task that the scheduler tracks.
 #[derive(Debug)]
 pub(super) enum TrackedTask {
-    /// It has a node.
+    /// The task has a node.
     Assigned(Assignment),
-    /// It looks for one.
+    /// The task waits for a node.
     Queued {
-        /// Its group.
+        /// The group.
         spec: Arc<GroupSpec>,
-        /// Its place in the queue.
+        /// The place in the queue.
         slot: u64,
     },
     /// It waits for the node that it came with, or is pinned to.
     Preassigned {
-        /// Its group.
+        /// The group.
         spec: Arc<GroupSpec>,
-        /// Its node.
+        /// The node.
         node: NodeId,
         /// Whether it is only pinned to the node.
         is_pinned: bool,
-        /// Its current status text.
+        /// The current status text.
         status_text: String,
     },
 }
@@ -61,7 +61,7 @@ pub(super) enum TrackedTask {
 pub(super) struct Assignment {
     pub(super) node: NodeIndex,
     pub(super) usage: TaskUsage,
-    /// It did not choose its node.
+    /// Whether the task came with its node.
     pub(super) preassigned: bool,
 }
 
@@ -74,7 +74,7 @@ impl TrackedTask {
     }
 }
 
-/// Tasks that go on, by service and node.
+/// The number of a service's active tasks on each node.
 pub(super) type ServiceCounts = HashMap<NodeIndex, u32>;
 
 /// Everything that the scheduler decides on.
@@ -159,7 +159,7 @@ impl SchedulerState {
 
     /// Adds or updates a node.
     pub fn put_node(&mut self, id: NodeId, node: Arc<Node>) {
-        // Explanations count machines, and the engine's node stands for this one.
+        // Explanations count machines, and the engine's node represents this one.
         if skep_objects::node::is_paired_daemon(&node) {
             return self.remove_node(id);
         }

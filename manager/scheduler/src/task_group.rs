@@ -21,7 +21,7 @@ pub struct TaskGroup {
     pub spec: Arc<GroupSpec>,
     /// How many tasks are known of it, placed or not.
     pub members: u32,
-    /// Those without a node, by slot.
+    /// The tasks without a node, by slot.
     pub queue: BTreeSet<(u64, TaskId)>,
     /// Of these, tasks that have a planned node: they go there if it is suitable.
     pub planned: BTreeMap<(u64, TaskId), NodeId>,
@@ -40,7 +40,7 @@ pub struct TaskGroup {
 }
 
 impl TaskGroup {
-    /// Without tasks.
+    /// Creates an empty group.
     pub fn new(spec: Arc<GroupSpec>) -> TaskGroup {
         TaskGroup {
             spec,

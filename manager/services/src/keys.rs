@@ -16,7 +16,7 @@ const SUBSYSTEMS: [&str; 2] = ["networking:gossip", "networking:ipsec"];
 const KEYS_EACH: usize = 3;
 /// Bytes of an AES-128 key.
 const KEY_BYTES: usize = 16;
-/// How long until the next rotation.
+/// The interval between rotations.
 const ROTATION_INTERVAL: Duration = Duration::from_secs(12 * 60 * 60);
 /// The logical clock of a new cluster starts somewhere below this.
 const CLOCK_START_MAX: u64 = 65_536;

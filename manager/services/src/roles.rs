@@ -25,9 +25,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The next step for a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// It has the role that it should have.
+    /// The node has its desired role.
     Nothing,
-    /// It becomes a manager.
+    /// The node becomes a manager.
     Promote,
     /// It leaves the raft group; its role follows on a later pass.
     RemoveMember(u64),

@@ -78,7 +78,7 @@ impl Samples {
         tasks[tasks.binary_search_by(|sample| sample.task_id.cmp(&task.id)).ok()?].usage
     }
 
-    /// Why there are no samples of a node at all, and what to do.
+    /// Why a node has no samples, and what to do.
     pub fn obstacle(&self, node: &Node) -> Option<&str> {
         match self.of_node(node) {
             Some(report) if report.access() == ContainerAccess::None => {

@@ -10,7 +10,7 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
-/// Its name, which cannot be changed.
+/// The name of the cluster, which cannot be changed.
 pub const NAME: &str = "default";
 /// Subsystem of the managers' unlock key.
 pub const UNLOCK_KEY_SUBSYSTEM: &str = "swarm-manager";

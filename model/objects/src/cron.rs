@@ -19,7 +19,7 @@ use crate::{
 
 /// swarm-cronjob's label that turns the others on.
 pub const CRONJOB_ENABLE: &str = "swarm.cronjob.enable";
-/// Its schedule.
+/// The label with the schedule of a swarm-cronjob service.
 pub const CRONJOB_SCHEDULE: &str = "swarm.cronjob.schedule";
 /// Whether a due time is skipped while a run has not ended. Otherwise the run is replaced.
 pub const CRONJOB_SKIP_RUNNING: &str = "swarm.cronjob.skip-running";
@@ -74,7 +74,7 @@ pub fn as_job(service: &Arc<Service>) -> Arc<Service> {
     let replicas = labels::text(spec, CRONJOB_REPLICAS).and_then(|text| text.parse().ok());
     let replicas = replicas.unwrap_or(1_u64).clamp(1, CRONJOB_REPLICAS_MAX);
     spec.update = None;
-    // So that it still counts as scheduled.
+    // The label keeps the service scheduled.
     spec.annotations.get_or_insert_default().labels.insert(labels::CRON.to_owned(), String::new());
     spec.mode = Some(match spec.mode {
         Some(Mode::Global(_)) => Mode::GlobalJob(GlobalJob {}),

@@ -25,8 +25,8 @@ pub fn is_lost(node: &Node) -> bool {
         || node.status.as_ref().is_some_and(|status| status.state() == State::Down)
 }
 
-/// Whether this is the node of a daemon that is paired with an engine, whose node stands for the
-/// machine.
+/// Whether this is the node of a daemon that is paired with an engine. The engine's node represents
+/// the machine.
 pub fn is_paired_daemon(node: &Node) -> bool {
     pairing::label(node, pairing::ENGINE_LABEL).is_some()
 }

@@ -49,8 +49,7 @@ pub fn is_sticky_in<'c>(cluster: impl FnOnce() -> Option<&'c Cluster>, spec: &Se
     }
 }
 
-/// Whether a task with this spec may start on another node than its data, and nobody has said that
-/// this is intended.
+/// Whether a task with this spec may start on another node than its data, and no label allows that.
 pub fn may_lose_data(tables: &Tables, spec: &ServiceSpec) -> bool {
     let placement = spec.task.as_ref().and_then(|task| task.placement.as_ref());
     let mut constraints = placement.iter().flat_map(|placement| &placement.constraints);

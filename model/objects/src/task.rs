@@ -94,7 +94,7 @@ pub fn ended_by_itself(task: &Task) -> bool {
     }
 }
 
-/// Whether the task stands for a single container that is attached to a network.
+/// Whether the task represents a standalone container that is attached to a network.
 pub fn is_attachment(task: &Task) -> bool {
     let runtime = task.spec.as_ref().and_then(|spec| spec.runtime.as_ref());
     matches!(runtime, Some(Runtime::Attachment(_)))

@@ -7,7 +7,7 @@
 //! are used until the member announces another address, or the membership names a different one
 //! than at that time.
 //!
-//! A member that was down while all the others were replaced knows nobody who could name the
+//! A member that was down while all the others were replaced knows no peer that could name the
 //! leader's address. So a leader's heartbeats to a member that does not respond carry the address
 //! too.
 

@@ -49,8 +49,8 @@ enum ChangeKind {
 
 #[derive(Debug)]
 struct Change {
-    /// Who waits for the result. Nobody does if the leader makes the change by itself, or once a
-    /// requester was told that it timed out.
+    /// The request that waits for the result. `None` if the leader makes the change by itself, or
+    /// after the request has timed out.
     request: Option<RequestId>,
     kind: ChangeKind,
     since_tick: u64,
@@ -88,7 +88,7 @@ impl Core {
         self.change(Some(request), ChangeKind::Remove { raft_id, committed });
     }
 
-    /// Removes a member that nobody has asked to remove.
+    /// Removes a member without a request.
     pub(super) fn remove_unasked(&mut self, raft_id: RaftId) {
         self.change(None, ChangeKind::Remove { raft_id, committed: 0 });
     }

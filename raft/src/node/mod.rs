@@ -135,8 +135,8 @@ impl<S: StateMachine> Parts<S> {
         let log_closed = self.log_closed;
         let running = tokio::spawn(task.run(inbox, timing, clock));
         tokio::spawn(async move {
-            // Should the raft library panic in spite of all checks, the node ends and the process
-            // goes on.
+            // If the raft library panics despite all checks, the node ends and the process
+            // continues.
             let reason = running.await.unwrap_or_else(|panic| {
                 tracing::error!("the raft node has panicked: {panic}");
                 StopReason::Fault(panic.to_string())

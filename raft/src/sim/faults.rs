@@ -19,28 +19,28 @@ pub enum DelayedFault {
     Room(usize),
     /// Members campaign against each other for the vote of this one.
     Contest {
-        /// It.
+        /// The voter's place.
         voter: usize,
     },
     /// A voter loses power during an election, and restarts at once.
     Crash {
-        /// It.
+        /// The voter's place.
         voter: usize,
         /// The candidate that reached it first.
         first: usize,
     },
     /// The link between two places fails once more.
     Flap {
-        /// They.
+        /// The places at both ends of the link.
         ends: (usize, usize),
-        /// How often it will fail after that.
+        /// The number of failures that follow.
         left: u32,
     },
     /// A process stops once more, because its machine is busy.
     Starve {
-        /// Its place.
+        /// The place.
         place: usize,
-        /// How often it will stop after that.
+        /// The number of pauses that follow.
         left: u32,
     },
 }
@@ -221,7 +221,7 @@ impl<P: Program> World<P> {
         Ok(())
     }
 
-    /// Stops a link or a process for a moment, and schedules the next time.
+    /// Pauses a link or a process, and schedules the next pause.
     pub(super) fn repeat(&mut self, fault: DelayedFault) {
         let until_ms = self.queue.now_ms + self.rng.random_range(SHORT_MS);
         let next = match fault {

@@ -24,7 +24,7 @@ use crate::{
 
 /// A machine that can run a member.
 pub struct Place<M> {
-    /// Its disk.
+    /// The disk.
     pub disk: SimDisk,
     /// Number of members that have run here; part of the node id.
     pub incarnation: u32,

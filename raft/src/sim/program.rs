@@ -83,14 +83,14 @@ pub enum Watched {
     /// A watcher, with a number that the program uses once, started with a view of everything up to
     /// this index.
     Began {
-        /// Its number.
+        /// The number.
         watcher: u64,
         /// The last index in the view.
         index: u64,
     },
     /// The watcher received the commit at this index.
     Saw {
-        /// Its number.
+        /// The number.
         watcher: u64,
         /// The commit.
         index: u64,

@@ -36,8 +36,8 @@ pub trait Disk: fmt::Debug + Send + Sync + 'static {
     /// The disk's error.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// The names of all that is in the folder, sorted. What has the name of a file and is none
-    /// fails to open, so that the error says what it is.
+    /// The sorted names of all entries of the folder. An entry that is not a regular file fails to
+    /// open later, with an error that says what it is.
     ///
     /// # Errors
     /// The disk's error.

@@ -162,8 +162,8 @@ impl FileLog {
     }
 
     /// Rewrites the log file without obsolete data. Returns false if no other file can be written,
-    /// for lack of room or of file descriptors. Then the present one goes on, which is whole, and
-    /// may gather as much again before the next attempt.
+    /// for lack of space or of file descriptors. Then the current file stays in use, and may grow
+    /// by as much again before the next attempt.
     fn rewrite_if_possible(&mut self) -> Result<bool, StorageError> {
         let Some(mut open) = self.open.take() else { return Ok(false) };
         let first = open.journal.number() + 1;

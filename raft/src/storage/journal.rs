@@ -34,7 +34,7 @@ const BUFFER_KEPT_BYTES: usize = 1 << 20;
 /// The file, opened for appending.
 pub struct Journal {
     file: Box<dyn DiskFile>,
-    /// Its path after the rename.
+    /// The path after the rename.
     path: String,
     /// The seal of the first frame. It identifies the file in all other frames.
     id: SealId,

@@ -31,9 +31,9 @@ const OUTDATED_AFTER_SECONDS: i64 = 60;
 /// The time of a step.
 #[derive(Clone, Copy)]
 pub struct Now {
-    /// For timeouts.
+    /// The monotonic time, for timeouts.
     pub instant: Instant,
-    /// For what is stored.
+    /// The wall-clock time, for stored timestamps.
     pub time: Timestamp,
 }
 

@@ -38,7 +38,7 @@ pub struct StoredPayload {
 }
 
 impl Kind {
-    /// What operators call it.
+    /// The name of this kind in messages.
     pub fn noun(self) -> &'static str {
         match self {
             Kind::Secret => "secret",
@@ -53,7 +53,7 @@ impl Payload {
         Some(Annotations { name, labels, ..Annotations::default() })
     }
 
-    /// Its spec as a secret.
+    /// The spec as a secret.
     pub fn secret_spec(&self) -> Option<SecretSpec> {
         Some(SecretSpec {
             annotations: self.annotations(),
@@ -63,7 +63,7 @@ impl Payload {
         })
     }
 
-    /// Its spec as a config.
+    /// The spec as a config.
     pub fn config_spec(&self) -> Option<ConfigSpec> {
         Some(ConfigSpec {
             annotations: self.annotations(),

@@ -22,7 +22,7 @@ pub enum Write {
     CreateService(ServiceSpec),
     /// Replaces the spec of a service, unless it has changed since it was read.
     UpdateService(Arc<Service>, ServiceSpec),
-    /// The same in a rollback, which has no canaries.
+    /// Updates a service in a rollback, which has no canaries.
     RevertService(Arc<Service>, ServiceSpec),
     RemoveService(Arc<Service>),
     /// Changes a deployment or its content.
@@ -33,7 +33,7 @@ pub enum Write {
 }
 
 impl Write {
-    /// The same change, which may be refused.
+    /// Marks this write as one that may be refused.
     pub(crate) fn optional(self) -> Write {
         Write::Optional(Box::new(self))
     }

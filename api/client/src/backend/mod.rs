@@ -31,7 +31,7 @@ pub use swarm::Swarm;
 use crate::{entrance::Entrance, identity::Identity};
 
 /// The time in which a manager has to answer, as in the stock engine.
-pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
+pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Answers gRPC requests.
 type Services = BoxCloneSyncService<Request<Body>, Response<Body>, Status>;
@@ -45,7 +45,7 @@ pub struct Deadline;
 
 impl Interceptor for Deadline {
     fn call(&mut self, mut request: tonic::Request<()>) -> Result<tonic::Request<()>, Status> {
-        request.set_timeout(ANSWER_TIME_MAX);
+        request.set_timeout(ANSWER_TIMEOUT);
         Ok(request)
     }
 }

@@ -9,7 +9,7 @@ use skep_proto::swarmkit::{self, control_client::ControlClient};
 use tokio::time::sleep;
 use tonic::{Code, Response, Status, service::interceptor::InterceptedService};
 
-use super::{ANSWER_TIME_MAX, Deadline, Leading, Services, direct};
+use super::{ANSWER_TIMEOUT, Deadline, Leading, Services, direct};
 use crate::machines::StoredNodes;
 
 /// How often a read that waits checks whether this manager still leads. If not, the gateway takes
@@ -45,7 +45,7 @@ impl Swarm {
             biased;
             answer = read => Some(answer).filter(is_final),
             () = stepped_down => None,
-            () = sleep(ANSWER_TIME_MAX) => Some(Err(Status::deadline_exceeded(
+            () = sleep(ANSWER_TIMEOUT) => Some(Err(Status::deadline_exceeded(
                 "the leader did not answer in time; try again, and use filters if many clients ask for long lists",
             ))),
         }

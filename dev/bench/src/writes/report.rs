@@ -30,7 +30,7 @@ pub struct Report {
 /// Memory of one process.
 #[derive(Clone, Debug, Serialize)]
 pub struct Memory {
-    /// Its target.
+    /// The target.
     pub target: String,
     /// The process.
     pub pid: u32,

@@ -66,7 +66,7 @@ impl DaemonProcess {
         self.actor.is_finished()
     }
 
-    /// Its node, while it is in a swarm.
+    /// The node, while it is in a swarm.
     pub fn node(&self) -> Option<Arc<Node>> {
         match self.daemon.state() {
             State::Active(node) => Some(node),

@@ -33,7 +33,7 @@ pub fn list(socket: &Path, label: &str, all: bool) -> io::Result<Vec<Container>>
 pub struct Container(Value);
 
 impl Container {
-    /// Its ID.
+    /// The ID.
     pub fn id(&self) -> &str {
         self.0["Id"].as_str().unwrap_or_default()
     }

@@ -75,7 +75,7 @@ pub enum SkepdError {
         name: String,
         /// The operation.
         doing: &'static str,
-        /// Its answer.
+        /// The answer.
         source: Box<Status>,
     },
 }
@@ -152,7 +152,7 @@ impl Skepd {
         }
     }
 
-    /// Its host name.
+    /// The host name.
     pub fn name(&self) -> &str {
         &self.options.hostname
     }
@@ -162,7 +162,7 @@ impl Skepd {
         self.addr
     }
 
-    /// Its control socket.
+    /// The control socket.
     pub fn control(&self) -> PathBuf {
         control_socket(self.dir.path())
     }

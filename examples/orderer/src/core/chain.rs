@@ -147,23 +147,23 @@ pub enum ChainError {
     Number {
         /// The next number.
         expected: u64,
-        /// Its number.
+        /// The number.
         found: u64,
     },
     /// It is linked to another block.
     #[error("block {number} is linked to {found}, but the block before it has the hash {expected}")]
     Link {
-        /// Its number.
+        /// The number.
         number: u64,
         /// The hash of the last block.
         expected: Hash,
-        /// Its previous hash.
+        /// The previous hash.
         found: Hash,
     },
     /// The content does not match the header.
     #[error("the content of block {number} does not match its header")]
     Data {
-        /// Its number.
+        /// The number.
         number: u64,
     },
 }

@@ -30,7 +30,7 @@ pub struct Configuration {
     pub chain_id: String,
     /// The limits of blocks.
     pub limits: Limits,
-    /// The orderers by id.
+    /// The orderers by ID.
     pub consenters: BTreeMap<String, Consenter>,
 }
 
@@ -57,9 +57,9 @@ pub enum ChangeError {
     /// The id is in use.
     #[error("orderer {id} is a member already, at {addr}; remove it first, or use another id")]
     Taken {
-        /// The id.
+        /// The ID.
         id: String,
-        /// The address of the orderer with this id.
+        /// The address of the orderer with this ID.
         addr: String,
     },
     /// The orderer is configured already.
@@ -68,7 +68,7 @@ pub enum ChangeError {
     /// Another orderer has the address.
     #[error("the address {addr} belongs to orderer {id}")]
     AddressTaken {
-        /// Its id.
+        /// The ID.
         id: String,
         /// The address.
         addr: String,

@@ -7,7 +7,7 @@ use super::limits::Limits;
 
 /// An item with a size.
 pub trait HasSize {
-    /// Its size in a block.
+    /// The size in a block.
     fn bytes(&self) -> usize;
 }
 

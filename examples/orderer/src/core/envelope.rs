@@ -27,7 +27,7 @@ pub struct Submission {
     pub bytes: Bytes,
     /// The hash of these bytes.
     pub digest: Hash,
-    /// Its key.
+    /// The key.
     pub key: Key,
 }
 
@@ -39,12 +39,12 @@ pub enum EnvelopeError {
     Name {
         /// The field.
         field: &'static str,
-        /// Its length.
+        /// The length.
         bytes: usize,
     },
 }
 
-/// The key for a submitter and an id.
+/// The key for a submitter and an ID.
 pub fn key(submitter: &str, id: &str) -> Key {
     let mut context = Context::new(&SHA256);
     // The length distinguishes ("ab", "c") from ("a", "bc").

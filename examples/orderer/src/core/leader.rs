@@ -51,7 +51,7 @@ pub enum Refused {
     /// It exceeds the absolute size.
     #[error("the envelope has {bytes} bytes; at most {bytes_max} are allowed")]
     TooLarge {
-        /// Its size.
+        /// The size.
         bytes: usize,
         /// The limit.
         bytes_max: usize,

@@ -89,7 +89,7 @@ pub enum FetchError {
     /// A block does not match its header.
     #[error("its block {number} does not match its header")]
     Block {
-        /// Its number.
+        /// The number.
         number: u64,
     },
 }

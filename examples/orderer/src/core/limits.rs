@@ -52,7 +52,7 @@ impl Default for Limits {
 pub struct LimitsError {
     /// The name of the limit.
     pub name: &'static str,
-    /// Its value.
+    /// The value.
     pub value: u64,
     /// The minimum.
     pub least: u64,

@@ -24,7 +24,7 @@ pub enum OrdererError {
     /// The entry does not continue the chain.
     #[error("the committed entry {index} is not the next block: {source}")]
     Chain {
-        /// Its log index.
+        /// The log index.
         index: u64,
         /// The reason.
         source: ChainError,

@@ -31,13 +31,13 @@ pub enum LedgerError {
     /// A block is damaged.
     #[error("block {number} of the ledger is damaged")]
     Damaged {
-        /// Its number.
+        /// The number.
         number: u64,
     },
     /// There is no such block.
     #[error("the ledger has no block {number}")]
     Missing {
-        /// Its number.
+        /// The number.
         number: u64,
     },
     /// The new block does not continue the chain.

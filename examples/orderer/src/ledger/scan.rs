@@ -41,9 +41,9 @@ pub enum ScanError {
     /// A synced record is damaged.
     #[error("block {number} is damaged, at byte {offset}")]
     Damaged {
-        /// Its block number.
+        /// The block number.
         number: u64,
-        /// Its start.
+        /// The start.
         offset: u64,
     },
 }

@@ -31,9 +31,9 @@ use crate::{
 };
 
 /// Timeout for a change of the orderers, longer than the leader's timeout for a step.
-const CHANGE_TIME_MAX: Duration = Duration::from_secs(40);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(40);
 /// Timeout for asking a new orderer for its identity.
-const IDENTIFY_TIME_MAX: Duration = Duration::from_secs(3);
+const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval of the checks whether a change is complete.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum length of a name or an address.
@@ -169,7 +169,7 @@ impl Clients {
     /// Waits until the change is in this orderer's chain and in raft's membership. The change
     /// continues if the future is dropped.
     async fn await_change(&self, change: &Change, block: u64) -> Result<MembersResponse, Status> {
-        let deadline = Instant::now() + CHANGE_TIME_MAX;
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
         loop {
             let (height, configuration, in_line) = self.services.submissions.shared.read(|core| {
                 let height = Tip::next_number(core.state().tip());
@@ -255,7 +255,7 @@ async fn identify(services: &Services, consenter: &Consenter) -> Result<(), Stat
     let Consenter { id, addr } = consenter;
     let asking =
         async { services.submissions.connections.dial(addr)?.identify(IdentifyRequest {}).await };
-    let found = timeout(IDENTIFY_TIME_MAX, asking).await;
+    let found = timeout(IDENTIFY_TIMEOUT, asking).await;
     let why = match found {
         Err(_) => "nobody answers".to_owned(),
         Ok(Err(status)) => format!("nobody answers: {}", status.message()),

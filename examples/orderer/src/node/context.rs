@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Maximum time for which a snapshot waits for the ledger. After that, raft tries again later.
-const LEDGER_TIME_MAX: Duration = Duration::from_secs(60);
+const LEDGER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Receives the answer to a submission.
 pub type Waiter = oneshot::Sender<Outcome>;
@@ -123,7 +123,7 @@ impl OrdererContext<Waiter> for NodeContext {
             let _ = height.wait_for(|height| *height > number).await;
         };
         let runtime = tokio::runtime::Handle::try_current().map_err(SnapshotError::new)?;
-        let waited = runtime.block_on(tokio::time::timeout(LEDGER_TIME_MAX, reached));
+        let waited = runtime.block_on(tokio::time::timeout(LEDGER_TIMEOUT, reached));
         waited.map_err(|_| SnapshotError::new("the ledger is far behind the chain"))
     }
 }

@@ -29,7 +29,7 @@ use super::clients::Services;
 /// Maximum concurrent connections; Prometheus needs one.
 const CONNECTIONS_MAX: usize = 16;
 /// Timeout for the header of a request.
-const HEAD_TIME_MAX: Duration = Duration::from_secs(10);
+const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves the page until the process ends.
 pub async fn serve(listener: TcpListener, services: Arc<Services>, leader_changes: Arc<AtomicU64>) {
@@ -53,7 +53,7 @@ pub async fn serve(listener: TcpListener, services: Arc<Services>, leader_change
             // Errors of a client's connection need no action.
             let _ = http1::Builder::new()
                 .timer(TokioTimer::new())
-                .header_read_timeout(HEAD_TIME_MAX)
+                .header_read_timeout(HEAD_TIMEOUT)
                 .serve_connection(TokioIo::new(stream), service)
                 .await;
         });

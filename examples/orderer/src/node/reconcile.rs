@@ -24,7 +24,7 @@ use crate::{
 
 /// Timeout of a step, because nothing is ordered meanwhile. A new orderer asks several times a
 /// second, so if it has not joined by then, it is not running.
-const STEP_TIME_MAX: Duration = Duration::from_secs(20);
+const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Delay between attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -79,7 +79,7 @@ pub async fn run(
                 }
             },
         };
-        let late = since.elapsed() > STEP_TIME_MAX;
+        let late = since.elapsed() > STEP_TIMEOUT;
         if let Some(why) = refused.or(late.then(|| "it took too long".to_owned())) {
             tracing::warn!("reverting {step:?}: {why}");
             shared.update(|orderer| orderer.take_back(&step));

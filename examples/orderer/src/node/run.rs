@@ -63,7 +63,7 @@ pub struct NewChain {
 /// The settings of an orderer.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Its id.
+    /// The ID.
     pub id: String,
     /// Address for other orderers.
     pub addr: String,
@@ -93,9 +93,9 @@ pub enum Stopped {
         "orderer {id} was removed from the chain; its ledger in {dir} is kept. With an empty folder it can be added again"
     )]
     Removed {
-        /// Its id.
+        /// The ID.
         id: String,
-        /// Its folder.
+        /// The folder.
         dir: String,
     },
     /// It cannot listen on an address.

@@ -86,7 +86,7 @@ impl Cluster {
         format!("{}:{}", self.ip, 7550 + id)
     }
 
-    /// Its address for clients.
+    /// The address for clients.
     pub fn clients(&self, id: u16) -> String {
         format!("{}:{}", self.ip, 8050 + id)
     }

@@ -16,7 +16,7 @@ use tonic::Status;
 
 use crate::{Principal, Refusal, Request, Scope, Target, replies::Reply, targets::Targeted};
 
-/// Who may call a method at all.
+/// The permission that a method requires, whatever the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
     /// Also without a credential.
@@ -26,7 +26,7 @@ pub enum Need {
     /// Who has the permission in any stack. The request or the replies say which stack is
     /// concerned.
     Somewhere(Permission),
-    /// Who has the permission in all stacks.
+    /// The caller needs the permission in all stacks.
     Everywhere(Permission),
     /// No user.
     Node,
@@ -74,7 +74,7 @@ impl Decoded {
         }
     }
 
-    /// What it is about.
+    /// The object that the request concerns.
     pub fn target(&self, tables: &Tables) -> Target {
         (self.target)(&*self.message, tables).unwrap_or_default()
     }
@@ -89,7 +89,7 @@ impl Decoded {
 /// Decodes the messages of a request.
 pub type Decode = fn(Vec<Bytes>) -> Result<Decoded, Status>;
 
-/// What is left of an encoded reply.
+/// An encoded reply without the parts that the user may not see.
 pub type Filtered = Result<Option<Vec<u8>>, Status>;
 
 /// Filters the replies of a method.

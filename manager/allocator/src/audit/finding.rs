@@ -57,17 +57,17 @@ pub enum Finding {
     SubnetsOverlap {
         /// A network.
         one: NetworkId,
-        /// Its subnet.
+        /// The subnet.
         one_net: IpNet,
         /// A network; may be the same.
         other: NetworkId,
-        /// Its subnet.
+        /// The subnet.
         other_net: IpNet,
     },
     /// Two subnets share a VXLAN id, so nodes cannot separate their traffic.
     #[error("networks {one} and {other} both have VXLAN id {vxlan_id}; remove one of the networks")]
     VxlanIdTwice {
-        /// The id.
+        /// The ID.
         vxlan_id: u32,
         /// A network.
         one: NetworkId,
@@ -181,7 +181,7 @@ pub enum Finding {
         "the leader holds VXLAN id {vxlan_id} for network {network}, which has it no more; a new leader frees it"
     )]
     VxlanIdLeaked {
-        /// The id.
+        /// The ID.
         vxlan_id: u32,
         /// The network in the cache.
         network: NetworkId,
@@ -191,7 +191,7 @@ pub enum Finding {
         "network {network} has VXLAN id {vxlan_id}, which the leader does not know; a new leader sets it right"
     )]
     VxlanIdForgotten {
-        /// The id.
+        /// The ID.
         vxlan_id: u32,
         /// The network that has it.
         network: NetworkId,

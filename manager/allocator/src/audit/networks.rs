@@ -32,7 +32,7 @@ pub(super) struct Overlay {
 pub(super) struct Networks(pub BTreeMap<NetworkId, Overlay>);
 
 impl Networks {
-    /// As the tables have them.
+    /// Reads the networks from the tables.
     pub fn of(tables: &Tables, findings: &mut Vec<Finding>) -> Networks {
         let mut networks = BTreeMap::new();
         for network in tables.all::<Network>().filter(|network| spans_nodes(network)) {

@@ -74,10 +74,10 @@ pub enum IpamError {
         network: NetworkId,
         /// The address.
         address: IpAddr,
-        /// Its subnets.
+        /// The subnets.
         subnets: Vec<IpNet>,
     },
-    /// The address stands for the subnet as a whole.
+    /// The address is that of the subnet itself.
     #[error(
         "network {network}: {address} is the network or broadcast address of {subnet}; choose another"
     )]

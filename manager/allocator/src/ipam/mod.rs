@@ -92,10 +92,10 @@ pub struct SubnetUsage {
     pub total: u128,
     /// How many of these are held, by the gateway and reservations too.
     pub used: u128,
-    /// How many are left.
+    /// The number of free addresses.
     pub free: u128,
-    /// How many addresses of the whole subnet nobody can get: all that are held, outside of the
-    /// range too, and the subnet's own.
+    /// The number of unavailable addresses in the whole subnet: all that are held, also outside the
+    /// range, and the subnet's own.
     pub taken: u128,
 }
 

@@ -66,7 +66,8 @@ impl DefaultPools {
         Ok(DefaultPools { pools, subnet_prefix })
     }
 
-    /// As a cluster has them: no pools stand for 10.0.0.0/8, and a size of 0 for 24.
+    /// Parses the settings of a cluster. The defaults are 10.0.0.0/8 without pools, and 24 for a
+    /// size of 0.
     pub fn parse(pools: &[String], subnet_size: u32) -> Result<DefaultPools, PoolsError> {
         let parse =
             |text: &str| text.parse().map_err(|_| PoolsError::Invalid { text: text.to_owned() });

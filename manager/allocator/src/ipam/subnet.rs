@@ -132,7 +132,7 @@ impl Addresses {
         SubnetUsage { subnet: self.subnet, total, used, free: total - used, taken }
     }
 
-    /// Its family.
+    /// The family.
     pub fn family(&self) -> Family {
         Family::of(&self.subnet.net)
     }

@@ -40,8 +40,8 @@ pub(super) async fn list(
     Ok(ListClustersResponse { clusters: clusters.iter().map(redact::cluster).collect() })
 }
 
-/// Replaces the cluster's spec, starts what follows from it (a root rotation, locking, unlocking)
-/// and makes the keys anew that `rotation` names.
+/// Replaces the cluster's spec, starts what follows from it (a root rotation, locking, unlocking),
+/// and rotates the keys that `rotation` names.
 pub(super) async fn update(
     control: &ControlService,
     request: UpdateClusterRequest,

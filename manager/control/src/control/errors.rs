@@ -20,13 +20,13 @@ const STATUS_TEXT_MAX: usize = 1024;
 /// Why a Control method failed. Unless it says otherwise nothing was written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ControlError {
-    /// What came in is malformed.
+    /// The request is malformed.
     #[error(transparent)]
     Invalid(#[from] Invalid),
     /// There is no such object.
     #[error("{kind} {key} not found")]
     NotFound {
-        /// Its kind.
+        /// The kind.
         kind: Kind,
         /// The id or name that was asked for.
         key: String,

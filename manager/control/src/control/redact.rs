@@ -20,8 +20,8 @@ pub fn resource(mut resource: Resource) -> Resource {
     resource
 }
 
-/// A cluster built anew from what is public, so that a field that is added one day does not leak.
-/// Defaults are filled in.
+/// Copies only the public fields of a cluster, so that a new field cannot leak. Defaults are filled
+/// in.
 pub fn cluster(cluster: &Cluster) -> Cluster {
     let or = |value: u32, default: u32| if value == 0 { default } else { value };
     let pools = &cluster.default_address_pool;

@@ -38,7 +38,7 @@ pub(super) async fn list(
     Ok(tasks.map(|tasks| ListTasksResponse { tasks }))
 }
 
-/// What `take` makes of each task of the list.
+/// Maps each task of the list with `take`.
 pub(super) async fn find<R: Send + 'static>(
     control: &ControlService,
     request: ListTasksRequest,
@@ -70,7 +70,7 @@ pub(super) async fn find<R: Send + 'static>(
 /// The narrowest question to an index that covers the filters. Clients ask for the tasks of one
 /// service or node all the time.
 fn by(filter: &Filter, own: &Filters) -> By {
-    // An id that is none belongs to no task.
+    // An invalid ID matches no task.
     match filter.by() {
         By::All if !own.service_ids.is_empty() => By::Or(
             own.service_ids.iter().filter_map(|id| id.parse().ok().map(By::Service)).collect(),
@@ -127,7 +127,7 @@ fn without_pull_options(spec: Option<&TaskSpec>) -> Option<TaskSpec> {
     Some(spec)
 }
 
-/// Removes a task, whatever it does; if its service still wants it, it is made anew.
+/// Removes a task in any state. If its service still needs it, it is replaced.
 pub(super) async fn remove(
     control: &ControlService,
     request: RemoveTaskRequest,

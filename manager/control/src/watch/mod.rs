@@ -72,7 +72,7 @@ impl Watch for WatchService {
 
 struct Watching {
     watcher: Watcher,
-    /// Of the last commit that was sent whole.
+    /// The version of the last commit that was sent completely.
     version: u64,
     old: bool,
     /// The rest of a commit that is too large for one message.

@@ -1,4 +1,4 @@
-//! The request to the engine that a call stands for. No text of a caller becomes part of its path.
+//! Converts a call to a request for the engine. No text of a caller becomes part of its path.
 
 use axum::extract::Request;
 use http::{

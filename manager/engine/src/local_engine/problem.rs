@@ -49,7 +49,7 @@ pub enum Problem {
 }
 
 impl Problem {
-    /// What an error of `Pair` means.
+    /// Classifies an error of `Pair`.
     pub fn of_pairing(status: &Status, socket: &Path) -> Problem {
         match status.code() {
             Code::Unimplemented => Problem::OldLeader,

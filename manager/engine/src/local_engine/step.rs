@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use serde::Deserialize;
 use skep_proto::skep::{DaemonState, GetStatusResponse};
 
-/// What is read of the engine's `GET /info`.
+/// The fields of the engine's `GET /info` that pairing uses.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct EngineInfo {

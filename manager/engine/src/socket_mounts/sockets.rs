@@ -48,7 +48,7 @@ impl Sockets {
         match side {
             Side::Engine => &self.engine,
             Side::Skep => self.skep.first().unwrap_or(&self.engine),
-            // No other socket may stand in for it.
+            // No other socket may be used instead.
             Side::Discovery => self.discovery.as_deref().unwrap_or(Path::new("")),
         }
     }

@@ -22,7 +22,7 @@ use crate::{
 pub struct EngineGuard {
     daemon: Daemon,
     entrance: Entrance,
-    /// Of a connection to the manager's port.
+    /// The client, if it has connected to the manager's port.
     remote: Option<RemoteClient>,
 }
 

@@ -63,7 +63,7 @@ pub fn throttled() -> Status {
 }
 
 impl Access {
-    /// For one manager.
+    /// Creates the access control of one manager.
     pub fn new(
         store: Store,
         group: Arc<dyn RaftGroup>,
@@ -133,8 +133,8 @@ impl Access {
             .inspect_err(|status| self.count_failure(source, status.code()))
     }
 
-    /// Decides again when this manager has every acknowledged write: a token or a service may be
-    /// only a moment old.
+    /// Repeats the decision once this manager has applied every acknowledged write, because a token
+    /// or a service may have just been created.
     pub async fn decide_again<R>(
         &self,
         decide: impl FnOnce(&Tables) -> Result<R, Refusal>,

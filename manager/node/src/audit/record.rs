@@ -36,7 +36,7 @@ pub struct Record {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Ok,
-    /// With the missing permission, or the rule.
+    /// The call was refused. The text names the missing permission or the rule.
     Refused(String),
     /// With the kind of the error. Its text may quote the request.
     Failed(String),
@@ -47,7 +47,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Of a call that was not let through.
+    /// The outcome of a call that was refused with this status.
     pub fn refusal(status: &Status) -> Outcome {
         match status.code() {
             Code::ResourceExhausted => Outcome::Throttled,

@@ -19,7 +19,7 @@ use crate::access::Access;
 /// The records of one answer.
 const RECORDS_MAX: usize = 10_000;
 
-/// So many records with the longest fields.
+/// The size of a full answer whose records have the longest fields.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
 
 /// A manager may have to read 200 MiB.

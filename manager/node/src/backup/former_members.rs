@@ -31,7 +31,7 @@ const ROUND_DELAY: Duration = Duration::from_secs(3);
 /// A member of the raft group from before a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FormerMember {
-    /// Its raft id.
+    /// The raft ID.
     pub raft_id: u64,
     /// `host:port`.
     pub addr: String,
@@ -128,7 +128,7 @@ impl FormerMembersService {
         FormerMembersService::for_manager(raft)
     }
 
-    /// For this manager.
+    /// Creates the service of a running manager.
     pub fn for_manager(raft: NodeHandle) -> FormerMembersService {
         FormerMembersService { raft }
     }

@@ -25,7 +25,7 @@ pub struct RestoreService {
 }
 
 impl RestoreService {
-    /// For one daemon.
+    /// Creates the service of a daemon.
     pub fn new(daemon: Daemon) -> RestoreService {
         RestoreService { daemon, rehearsal: Arc::default() }
     }

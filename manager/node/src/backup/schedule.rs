@@ -37,7 +37,7 @@ const SLOW_AFTER: Duration = Duration::from_secs(120);
 const PREFIX: &str = "skep-";
 const SUFFIX: &str = ".backup";
 
-/// What metrics tell of the schedule. Clones share it.
+/// The state of the schedule, for metrics. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct ScheduleStatus(Arc<Mutex<ScheduleState>>);
 
@@ -48,7 +48,7 @@ pub struct ScheduleState {
     pub every: Duration,
     /// When the newest backup in the folder was made.
     pub newest: Option<SystemTime>,
-    /// Its size.
+    /// The size.
     pub newest_bytes: u64,
     /// Backups that failed since the start of the daemon.
     pub failures: u64,

@@ -26,7 +26,7 @@ const PART_BYTES: usize = 256 * 1024;
 /// Parts that wait for the client.
 const PARTS_WAITING_MAX: usize = 4;
 /// How long a client may leave a part waiting before it gets no more.
-const READ_TIME_MAX: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The service of one manager. Clones share the limit.
 #[derive(Clone)]
@@ -95,7 +95,7 @@ impl Parts {
     }
 
     fn send(&self, part: BackupPart) -> io::Result<()> {
-        match self.runtime.block_on(timeout(READ_TIME_MAX, self.parts.send(part))) {
+        match self.runtime.block_on(timeout(READ_TIMEOUT, self.parts.send(part))) {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(io::Error::other("the client is gone")),
             Err(_) => Err(io::Error::other("the client does not read")),

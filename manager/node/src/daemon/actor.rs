@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// How long a node may take to stop, hand-over of leadership included.
-const STOP_TIME_MAX: Duration = Duration::from_secs(15);
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 struct Running {
     node: Arc<Node>,
@@ -151,7 +151,7 @@ impl Actor {
         }
     }
 
-    /// That the daemon may enter a cluster.
+    /// Checks that the daemon may create or join a cluster.
     fn check_outside(&self) -> Result<(), DaemonError> {
         match &*self.state.borrow() {
             // A failed attempt would delete a log that the operator may want to save.
@@ -353,8 +353,8 @@ impl Actor {
     async fn stop_node(&mut self) {
         let Some(mut running) = self.running.take() else { return };
         running.task.stop();
-        if tokio::time::timeout(STOP_TIME_MAX, running.task.ended()).await.is_err() {
-            warn!("the node did not stop within {STOP_TIME_MAX:?}; it is abandoned");
+        if tokio::time::timeout(STOP_TIMEOUT, running.task.ended()).await.is_err() {
+            warn!("the node did not stop within {STOP_TIMEOUT:?}; it is abandoned");
         }
     }
 }

@@ -69,7 +69,7 @@ impl Daemon {
         &self.config
     }
 
-    /// How backups at regular times go.
+    /// The state of scheduled backups.
     pub fn schedule_status(&self) -> &ScheduleStatus {
         &self.schedule
     }

@@ -12,7 +12,7 @@ use crate::{
     node::{NewClusterOptions, Node, RestorePlan},
 };
 
-/// How to found a cluster.
+/// Options of `swarm init`.
 #[derive(Clone, Debug, Default)]
 pub struct InitOptions {
     /// Overrides the configured advertise address.
@@ -27,7 +27,7 @@ pub struct InitOptions {
     pub cluster: NewClusterOptions,
 }
 
-/// How to join a cluster.
+/// Options of `swarm join`.
 #[derive(Clone, Debug, Default)]
 pub struct JoinOptions {
     /// `host:port` of managers, tried in order.
@@ -42,7 +42,7 @@ pub struct JoinOptions {
     pub availability: Option<node_spec::Availability>,
 }
 
-/// How to restore a cluster from a backup.
+/// Options of `backup restore`.
 pub struct RestoreRequest {
     /// Overrides the configured advertise address.
     pub advertise: Option<Address>,

@@ -48,7 +48,7 @@ pub struct DaemonService {
 }
 
 impl DaemonService {
-    /// For one daemon.
+    /// Creates the service of a daemon.
     pub fn new(daemon: Daemon) -> DaemonService {
         DaemonService { daemon }
     }

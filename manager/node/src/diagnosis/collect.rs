@@ -14,7 +14,7 @@ use tonic::{Code, Request, Status};
 use super::report::{ManagerParts, Reporter};
 
 /// How long the other managers may take. A report itself takes up to two seconds.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(4);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The reports of all managers, this one included. Outside of a raft group there is only its own.
 pub async fn collect(
@@ -72,11 +72,11 @@ async fn ask(
     let channel = manager.pool.get(&member.addr);
     let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
     let mut request = Request::new(request);
-    request.set_timeout(ANSWER_TIME_MAX);
+    request.set_timeout(ANSWER_TIMEOUT);
     let mut client = DiagnosisClient::new(channel);
-    match timeout(ANSWER_TIME_MAX, client.get_report(request)).await {
+    match timeout(ANSWER_TIMEOUT, client.get_report(request)).await {
         Ok(answer) => answer.map(tonic::Response::into_inner),
-        Err(_) => Err(Status::deadline_exceeded(format!("no answer within {ANSWER_TIME_MAX:?}"))),
+        Err(_) => Err(Status::deadline_exceeded(format!("no answer within {ANSWER_TIMEOUT:?}"))),
     }
 }
 

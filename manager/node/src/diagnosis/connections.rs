@@ -9,7 +9,7 @@ use skep_proto::skep::{DiagnosisConnection, ManagerPeer};
 use tokio::time::timeout;
 
 /// Managers are near each other, so this is long.
-const CONNECT_TIME_MAX: Duration = Duration::from_millis(1500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Tries all ports of these managers at once. Nothing is sent.
 pub async fn check(managers: &[ManagerPeer]) -> Vec<DiagnosisConnection> {
@@ -21,7 +21,7 @@ pub async fn check(managers: &[ManagerPeer]) -> Vec<DiagnosisConnection> {
         ])
     });
     join_all(ports.flatten().map(|(manager, addr, gossip)| async move {
-        let error = match timeout(CONNECT_TIME_MAX, Stream::connect(&addr)).await {
+        let error = match timeout(CONNECT_TIMEOUT, Stream::connect(&addr)).await {
             Ok(Ok(_)) => String::new(),
             Ok(Err(error)) => error.to_string(),
             Err(_) => "timed out".to_owned(),

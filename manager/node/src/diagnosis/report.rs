@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// How long the machine may take: a disk that is slower than this does not work.
-const MACHINE_TIME_MAX: Duration = Duration::from_secs(2);
+const MACHINE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The source of a daemon's reports. It works also outside of a swarm.
 #[derive(Clone)]
@@ -48,7 +48,7 @@ pub struct Reporter {
     pub engine: EngineHandle,
 }
 
-/// What a manager reports from.
+/// The parts of a manager that its report reads.
 #[derive(Clone)]
 pub struct ManagerParts {
     /// The raft group as this manager sees it.
@@ -130,11 +130,11 @@ impl Reporter {
             let turn = TURN.acquire().await;
             skep_host::spawn_blocking(move || (machine::look(&dir), turn).0).await
         };
-        match timeout(MACHINE_TIME_MAX, looking).await {
+        match timeout(MACHINE_TIMEOUT, looking).await {
             Ok(Ok(machine)) => machine,
             _ => DiagnosisMachine {
                 state_dir: self.state_dir.display().to_string(),
-                disk_error: format!("a small write did not finish within {MACHINE_TIME_MAX:?}"),
+                disk_error: format!("a small write did not finish within {MACHINE_TIMEOUT:?}"),
                 disk_hangs: true,
                 ..Default::default()
             },

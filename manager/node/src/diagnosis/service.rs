@@ -19,7 +19,7 @@ pub struct DiagnosisService {
 }
 
 impl DiagnosisService {
-    /// For the daemon that this reports about.
+    /// Creates the service of the daemon that `reporter` describes.
     pub fn new(reporter: Reporter) -> DiagnosisService {
         DiagnosisService { reporter }
     }

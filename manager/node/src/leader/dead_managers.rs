@@ -62,7 +62,7 @@ fn dead_after(tables: &Tables) -> Option<Duration> {
     skep_resources::settings::demote_after(&skep_resources::settings::current(tables))
 }
 
-/// Whether a manager is being demoted: the group is judged anew when it is gone.
+/// Whether a manager is being demoted. The group is checked again when it has left.
 fn is_changing(tables: &Tables, voters: &[Voter]) -> bool {
     let is_demoted = |voter: &Voter| {
         let node = tables.get_text::<Node>(&voter.node_id);

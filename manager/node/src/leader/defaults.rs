@@ -41,9 +41,9 @@ pub struct ClusterSeed {
     pub subnet_size: u32,
     /// UDP port of the traffic between nodes in networks that span them.
     pub data_path_port: u32,
-    /// How long node certificates live.
+    /// The lifetime of node certificates.
     pub node_cert_expiry: Duration,
-    /// How often workers report.
+    /// The interval between a worker's heartbeats.
     pub heartbeat_period: Duration,
     /// Log entries between two snapshots.
     pub snapshot_interval: u64,

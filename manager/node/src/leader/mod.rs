@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::defaults::ClusterSeed;
 
-/// What the services of every manager use.
+/// The dependencies of a manager's services.
 #[derive(Clone)]
 pub struct ManagerContext {
     /// The cluster's objects.
@@ -45,10 +45,10 @@ pub struct ManagerContext {
     pub services: LeaderServices,
 }
 
-/// What the control loops of the leader use.
+/// The dependencies of the leader's control loops.
 #[derive(Clone)]
 pub struct LeaderContext {
-    /// What they share with the services.
+    /// The dependencies that the loops share with the services.
     pub manager: ManagerContext,
     /// The cluster.
     pub cluster_id: ClusterId,
@@ -87,7 +87,7 @@ pub async fn lead(context: LeaderContext) -> &'static str {
 }
 
 impl LeaderServices {
-    /// For one manager.
+    /// Creates the services of one manager.
     pub fn new(
         store: &Store,
         group: &Arc<dyn RaftGroup>,

@@ -6,7 +6,7 @@ use std::{collections::VecDeque, io};
 use parking_lot::Mutex;
 use tracing_subscriber::fmt::MakeWriter;
 
-/// What is kept.
+/// The size of the lines that are kept.
 const BYTES_MAX: usize = 512 << 10;
 
 /// There is one log for each process.

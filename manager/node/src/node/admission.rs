@@ -26,7 +26,7 @@ use skep_control::raft_timing::{is_fast, slow_down};
 
 /// How long a manager that does not know learners waits for them to get their votes. Short enough
 /// for a stock manager, which gives up after 25 s.
-const SETTLE_TIME_MAX: Duration = Duration::from_secs(10);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const COMPACTION_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -84,9 +84,7 @@ impl Admission {
                 tokio::time::sleep(COMPACTION_CHECK_INTERVAL).await;
             }
         };
-        tokio::time::timeout(SETTLE_TIME_MAX, compacted)
-            .await
-            .map_err(|_| MembershipError::TimedOut)
+        tokio::time::timeout(SETTLE_TIMEOUT, compacted).await.map_err(|_| MembershipError::TimedOut)
     }
 
     /// Whether the manager at `addr` can be a learner. A member that does not answer is no obstacle
@@ -109,7 +107,7 @@ impl Admission {
     async fn settle_learners(&self) -> Result<(), MembershipError> {
         let mut status = self.raft.watch_status();
         let all_vote = status.wait_for(|status| status.members.learners().len() == 0);
-        if tokio::time::timeout(SETTLE_TIME_MAX, all_vote).await.is_ok() {
+        if tokio::time::timeout(SETTLE_TIMEOUT, all_vote).await.is_ok() {
             return Ok(());
         }
         for learner in self.raft.status().members.learners() {

@@ -49,7 +49,7 @@ pub fn agent(
 pub struct IdentityHooks {
     /// The identity in use.
     pub security: SecurityConfig,
-    /// Where the root is kept.
+    /// The folder with the root certificate.
     pub folder: CertificateFolder,
     /// The loop that renews.
     pub renewals: Renewals,

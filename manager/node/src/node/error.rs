@@ -60,7 +60,7 @@ pub enum NodeError {
     TimedOut {
         /// The operation.
         what: &'static str,
-        /// For how long.
+        /// The time that has passed.
         seconds: u64,
         /// What to check.
         hint: &'static str,

@@ -74,7 +74,7 @@ impl Blacklist for StoreBlacklist {
     }
 
     /// Both the current and the desired role must be worker. During a promotion or demotion the
-    /// node counts as a manager: the first manager's role is set a moment after it leads.
+    /// node counts as a manager, because the first manager's role is set shortly after it leads.
     fn is_demoted(&self, node_id: &str) -> bool {
         self.store.view().get_text::<Node>(node_id).is_some_and(|node| {
             node.role() == NodeRole::Worker

@@ -26,11 +26,11 @@ use super::{
 };
 
 /// Timeout for one manager: the leader dials back and commits the change.
-const JOIN_CALL_TIME_MAX: Duration = Duration::from_secs(25);
+const JOIN_CALL_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long all attempts together may take: long enough for an election in between.
-const JOIN_TIME_MAX: Duration = Duration::from_secs(60);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for reading the group's members.
-const LOOK_TIME_MAX: Duration = Duration::from_secs(10);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before all managers are asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
@@ -53,7 +53,7 @@ impl JoinedGroup {
 /// Checks that this manager can reach the leader, which needs its answers, and that the group keeps
 /// its quorum with another voter. Retries for a while. `own` may be a member already.
 pub async fn check(pool: &ChannelPool, remotes: &[String], own: NodeId) -> Result<(), NodeError> {
-    let deadline = tokio::time::Instant::now() + JOIN_TIME_MAX;
+    let deadline = tokio::time::Instant::now() + JOIN_TIMEOUT;
     while let Err(error) = check_now(pool, remotes, own.as_str()).await {
         if !is_transient_check(&error) || tokio::time::Instant::now() + RETRY_PAUSE >= deadline {
             return Err(error);
@@ -66,7 +66,7 @@ pub async fn check(pool: &ChannelPool, remotes: &[String], own: NodeId) -> Resul
 async fn check_now(pool: &ChannelPool, remotes: &[String], own: &str) -> Result<(), NodeError> {
     let mut last = None;
     for remote in remotes {
-        let looking = tokio::time::timeout(LOOK_TIME_MAX, leader_control(pool, remote));
+        let looking = tokio::time::timeout(LOOKUP_TIMEOUT, leader_control(pool, remote));
         let nodes = match looking.await {
             Ok(Ok((_, nodes))) => nodes,
             Ok(Err(status)) => {
@@ -97,7 +97,7 @@ pub async fn join(
     remotes: &[String],
     advertise: &str,
 ) -> Result<JoinedGroup, NodeError> {
-    let deadline = tokio::time::Instant::now() + JOIN_TIME_MAX;
+    let deadline = tokio::time::Instant::now() + JOIN_TIMEOUT;
     loop {
         let mut last = None;
         for remote in remotes {
@@ -158,7 +158,7 @@ pub async fn leave(
         let channel = pool.get(remote)?;
         let node = RaftMember { raft_id: raft_id.0, ..Default::default() };
         let mut request = Request::new(LeaveRequest { node: Some(node) });
-        request.set_timeout(JOIN_CALL_TIME_MAX);
+        request.set_timeout(JOIN_CALL_TIMEOUT);
         match RaftMembershipClient::new(channel).leave(request).await {
             Ok(_) => return Ok(()),
             // The group does not have this member.
@@ -172,7 +172,7 @@ pub async fn leave(
 async fn ask(pool: &ChannelPool, remote: &str, advertise: &str) -> Result<JoinedGroup, Status> {
     let channel = pool.get(remote).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let mut request = Request::new(JoinRequest { addr: advertise.to_owned() });
-    request.set_timeout(JOIN_CALL_TIME_MAX);
+    request.set_timeout(JOIN_CALL_TIMEOUT);
     let response = RaftMembershipClient::new(channel).join(request).await?.into_inner();
     if response.raft_id == 0 {
         return Err(Status::internal("the manager admitted this one without giving it a raft id"));

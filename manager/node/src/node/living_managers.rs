@@ -18,7 +18,7 @@ use super::{NodeError, leader_control::leader_control};
 
 /// How long a manager may take to answer. Those that are gone often do not even refuse a
 /// connection.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Refuses if one of the backup's managers answers, and says what the swarm has that is newer.
 pub async fn refuse_if_alive(
@@ -28,8 +28,8 @@ pub async fn refuse_if_alive(
 ) -> Result<(), NodeError> {
     let pool = ChannelPool::new(Arc::new(security.clone()));
     let answers = members.iter().map(|member| {
-        let looking = tokio::time::timeout(ANSWER_TIME_MAX, newest_change(&pool, &member.addr));
-        let alone = tokio::time::timeout(ANSWER_TIME_MAX, last_index(&pool, &member.addr));
+        let looking = tokio::time::timeout(ANSWER_TIMEOUT, newest_change(&pool, &member.addr));
+        let alone = tokio::time::timeout(ANSWER_TIMEOUT, last_index(&pool, &member.addr));
         async move { (&member.addr, tokio::join!(looking, alone)) }
     });
     for (addr, (answer, last_index)) in join_all(answers).await {

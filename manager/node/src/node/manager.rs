@@ -101,13 +101,13 @@ pub enum ManagerExit {
 }
 
 /// How long the first leader of a new cluster may take to write the first objects.
-const FOUND_TIME_MAX: Duration = Duration::from_secs(20);
+const INIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for receiving the cluster object: the snapshot of a large cluster may have to arrive
 /// first.
-const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(120);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// How long leaving the raft group may take.
-const LEAVE_TIME_MAX: Duration = Duration::from_secs(10);
+/// Timeout for leaving the raft group.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A running manager.
 pub struct Manager {
@@ -208,10 +208,10 @@ impl Manager {
     /// Waits until the cluster's objects are here, and on this manager's disk.
     pub async fn ready(&self, founder: bool) -> Result<(), NodeError> {
         let (limit, what, hint) = if founder {
-            (FOUND_TIME_MAX, "the first write of the new cluster", "see the daemon's log")
+            (INIT_TIMEOUT, "the first write of the new cluster", "see the daemon's log")
         } else {
             (
-                CATCH_UP_TIME_MAX,
+                CATCH_UP_TIMEOUT,
                 "receiving the cluster's state from the leader",
                 "check that the other managers can reach this one at the address it advertises",
             )
@@ -246,7 +246,7 @@ impl Manager {
         }
     }
 
-    /// Where it listens for other nodes.
+    /// The address on which the manager listens for other nodes.
     pub fn listen_addr(&self) -> SocketAddr {
         self.listen_addr
     }
@@ -411,7 +411,7 @@ impl Manager {
             }
             anyhow::Ok(join_group::leave(&self.pool, &others, status.own).await?)
         };
-        match tokio::time::timeout(LEAVE_TIME_MAX, leaving).await {
+        match tokio::time::timeout(LEAVE_TIMEOUT, leaving).await {
             Ok(Ok(())) => {
                 info!("this manager has left the raft group");
                 true

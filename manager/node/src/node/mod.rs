@@ -78,9 +78,9 @@ pub struct NewClusterOptions {
     pub subnet_size: u32,
     /// UDP port of the traffic between nodes in networks that span them; 0: Docker's default.
     pub data_path_port: u32,
-    /// How long node certificates live.
+    /// The lifetime of node certificates.
     pub node_cert_expiry: Duration,
-    /// How often workers report.
+    /// The interval between a worker's heartbeats.
     pub heartbeat_period: Duration,
     /// Use SwarmKit's raft timing, so that stock managers can be members.
     pub swarmkit_compatible: bool,
@@ -212,7 +212,7 @@ impl JoinPlan {
 
 /// How a node starts.
 pub enum StartMode {
-    /// Founds a cluster.
+    /// Creates a cluster.
     NewCluster(NewClusterOptions),
     /// Joins one.
     Join(JoinPlan),
@@ -262,7 +262,7 @@ impl Node {
         self.security.identity()
     }
 
-    /// Its certificate, key and roots.
+    /// The certificate, key and roots.
     pub fn security(&self) -> &SecurityConfig {
         &self.security
     }

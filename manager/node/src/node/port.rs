@@ -23,7 +23,7 @@ pub struct PortBinder<'a> {
 }
 
 impl PortBinder<'_> {
-    /// For the first manager of a new swarm.
+    /// Binds the port of the first manager of a new swarm.
     pub async fn for_init(&self) -> Result<Remote, NodeError> {
         self.bind(MANAGER_PORT, None).await
     }

@@ -21,7 +21,7 @@ use super::NodeError;
 
 /// How long a follower waits for what only the leader knows. Its own view of the group must not
 /// wait for long.
-const LEADER_TIME_MAX: Duration = Duration::from_secs(1);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Serves `skep.v1.RaftAdmin` on one manager.
 #[derive(Clone)]
@@ -57,7 +57,7 @@ impl RaftAdminService {
         let Some(Ok(channel)) = leader.map(|leader| self.pool.get(&leader.addr)) else { return };
         let mut client = RaftAdminClient::new(channel);
         let asking = client.get_raft_status(GetRaftStatusRequest {});
-        let Ok(Ok(answer)) = tokio::time::timeout(LEADER_TIME_MAX, asking).await else { return };
+        let Ok(Ok(answer)) = tokio::time::timeout(LEADER_TIMEOUT, asking).await else { return };
         let answer = answer.into_inner();
         status.tolerated_failures = answer.tolerated_failures;
         for member in &mut status.members {

@@ -35,7 +35,7 @@ impl RaftThread {
         Ok(RaftThread { runtime: runtime.await.map_err(io::Error::other)??, _running: running })
     }
 
-    /// Its runtime.
+    /// The runtime.
     pub fn runtime(&self) -> &Handle {
         &self.runtime
     }

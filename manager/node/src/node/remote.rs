@@ -104,7 +104,7 @@ pub struct Remote {
     listener: RemoteListener,
     /// Listens on the previous port after a change.
     previous: Option<RemoteListener>,
-    /// Where it listens.
+    /// The listen address.
     pub addr: SocketAddr,
 }
 

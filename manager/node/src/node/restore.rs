@@ -180,7 +180,7 @@ pub async fn rehearse(
     remove(&folder).and(rehearsed)
 }
 
-/// Reads a log into a store that nobody uses.
+/// Reads a log into a private store.
 fn load(folder: &std::path::Path, keyring: &Keyring) -> Result<(), NodeError> {
     let disk = RealDisk::open(folder).map_err(|error| failed(folder.to_owned(), error))?;
     let mut log = FileLog::new(Arc::new(disk), keyring, FileLogConfig::default());
@@ -243,7 +243,7 @@ fn write_log(
     Ok(written?)
 }
 
-/// Lifetime of node certificates. Nonsense counts as zero, which stands for the default.
+/// The lifetime of node certificates. An invalid value counts as zero, which selects the default.
 fn lifetime(cluster: &Cluster) -> Duration {
     let config = cluster.spec.as_ref().and_then(|spec| spec.ca_config.as_ref());
     let expiry = config.and_then(|config| config.node_cert_expiry);

@@ -46,7 +46,7 @@ use crate::{
     users::UsersService,
 };
 
-/// What a manager's services are made of.
+/// The parts from which a manager's services are built.
 pub struct ManagerServices<'a> {
     pub context: &'a ManagerContext,
     pub access: &'a Arc<Access>,

@@ -42,12 +42,12 @@ use crate::{
 };
 
 /// How long a first certificate may take: the CA signs within moments, an external one may be slow.
-const ENROLL_TIME_MAX: Duration = Duration::from_secs(60);
+const ENROLL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a joined node waits for its first session before it continues in the background
 /// (Docker's value).
-const SESSION_TIME_MAX: Duration = Duration::from_secs(20);
-/// How long undoing a failed join may take.
-const UNDO_TIME_MAX: Duration = Duration::from_secs(10);
+const SESSION_TIMEOUT: Duration = Duration::from_secs(20);
+/// Timeout for undoing a failed join.
+const UNDO_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The task behind a [`Node`].
 pub struct NodeTask {
@@ -169,11 +169,11 @@ impl NodeStarter<'_> {
             .map_err(|error| join_error(&remotes, Code::InvalidArgument, &error))?;
         let enrolling =
             enroll::join(&managers, &root, &token, self.config.availability, &self.clock);
-        let enrolled = tokio::time::timeout(ENROLL_TIME_MAX, enrolling)
+        let enrolled = tokio::time::timeout(ENROLL_TIMEOUT, enrolling)
             .await
             .map_err(|_| NodeError::TimedOut {
                 what: "the issue of a certificate",
-                seconds: ENROLL_TIME_MAX.as_secs(),
+                seconds: ENROLL_TIMEOUT.as_secs(),
                 hint: "see the managers' logs: the swarm may be without a leader",
             })?
             .map_err(|error| enroll_error(&remotes, error))?;
@@ -225,7 +225,7 @@ impl NodeStarter<'_> {
         .await?;
         let (node, task) = self.run(security, key_file, known, advertise, first).await?;
         if !is_manager {
-            node.wait_for_session(SESSION_TIME_MAX).await;
+            node.wait_for_session(SESSION_TIMEOUT).await;
         }
         Ok((node, task))
     }
@@ -515,7 +515,7 @@ impl Undo {
             }
             false
         };
-        match tokio::time::timeout(UNDO_TIME_MAX, removing).await {
+        match tokio::time::timeout(UNDO_TIMEOUT, removing).await {
             Ok(true) => info!(node = %node_id, "failed join undone"),
             _ => warn!(
                 node = %node_id,

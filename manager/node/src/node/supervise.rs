@@ -34,7 +34,7 @@ use crate::config::Config;
 
 /// How long a manager that was removed from the raft group waits for its worker certificate before
 /// it asks (SwarmKit's figure).
-const ROLE_CHANGE_TIME_MAX: Duration = Duration::from_secs(16);
+const ROLE_CHANGE_TIMEOUT: Duration = Duration::from_secs(16);
 /// Pause before a manager that did not come up is started again.
 const RESTART_PAUSE: Duration = Duration::from_secs(2);
 /// The error of a manager that was restored from an old copy.
@@ -64,9 +64,9 @@ pub struct Parts {
 
 /// The manager that a node begins with.
 pub struct FirstManager {
-    /// How it starts.
+    /// How the manager starts.
     pub start: ManagerStart,
-    /// Its listener, bound.
+    /// The manager's listener, if it is already bound.
     pub remote: Option<Remote>,
 }
 
@@ -345,7 +345,7 @@ impl Supervisor {
             tokio::select! {
                 () = role_becomes(&self.parts.security, Role::Worker) => return None,
                 () = stop.cancelled() => return None,
-                () = tokio::time::sleep(ROLE_CHANGE_TIME_MAX) => {}
+                () = tokio::time::sleep(ROLE_CHANGE_TIMEOUT) => {}
             }
             if let Some(reason) = removal_reason(managers, &self.parts.security).await {
                 return Some(reason);

@@ -26,7 +26,7 @@ pub struct UsersService {
 }
 
 impl UsersService {
-    /// For one manager.
+    /// Creates the service of one manager.
     pub fn new(access: Arc<Access>) -> UsersService {
         UsersService { access, providers: Arc::default() }
     }

@@ -28,7 +28,7 @@ pub(crate) const SIGNED_IN_USER: &str = "skep-user";
 /// long.
 const PERSON_LIFETIME: Duration = Duration::from_secs(12 * 3600);
 
-/// The same for a pipeline.
+/// The lifetime of a pipeline's session.
 const PIPELINE_LIFETIME: Duration = Duration::from_secs(3600);
 
 /// Users whose sessions have all expired that one sign-in removes.

@@ -6,9 +6,10 @@
 //! its node before, so that nothing stops for a task that finds no node or image; then the old one
 //! stops if the service can do without it ([`policy`]).
 //!
-//! Labels of the tasks and nodes say what moves (`skep_proto::moves`), so the next leader goes on.
-//! [`plan`] chooses what begins, [`slot`] replaces one task, and [`status`] tells what each task
-//! waits for. [`rebalance`] marks tasks, and [`returns`] does so when a node has come back.
+//! Labels of the tasks and nodes record what moves (`skep_proto::moves`), so the next leader
+//! continues. [`plan`] chooses the moves to start, [`slot`] replaces one task, and [`status`]
+//! reports what each task waits for. [`rebalance`] marks tasks, and [`returns`] does so when a node
+//! has come back.
 
 pub(super) mod plan;
 mod policy;

@@ -42,7 +42,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// What moves. Can be rebuilt from the store, but for the pauses after failed moves.
 #[derive(Default)]
 pub(crate) struct Moves {
-    /// Slots whose task is to move, or moved lately.
+    /// Slots whose task must move, or has moved recently.
     slots: BTreeSet<SlotId>,
     /// Nodes that are being emptied.
     draining: BTreeSet<NodeId>,
@@ -71,7 +71,7 @@ impl Moves {
         } else {
             self.draining.remove(&id)
         };
-        // Its tasks may have moves that nobody wants any more.
+        // The node's tasks may have moves that were cancelled.
         if changed || self.draining.contains(&id) {
             self.plan_soon(now);
         }
@@ -172,7 +172,7 @@ impl MovePlan<'_> {
         for task in
             self.tables.find::<Task>(By::Node(id)).filter(|task| is_alive(task) || is_leaving(task))
         {
-            // Tasks without a service are containers that somebody started on the node.
+            // Tasks without a service are standalone containers.
             let Some(service) = &self.tables.get_text::<Service>(&task.service_id).map(as_job)
             else {
                 continue;
@@ -196,7 +196,7 @@ impl MovePlan<'_> {
             self.actions.push(Action::EndDrain { node: id, availability });
             return None;
         }
-        // What does not run yet costs nothing.
+        // Moving a task that does not run yet causes no downtime.
         staying.sort_unstable();
         let most = drain.max_parallel.map_or(usize::MAX, |max| max as usize);
         for (_, at) in staying.into_iter().filter(|(_, at)| !moves.held.contains_key(at)) {

@@ -30,10 +30,10 @@ pub enum MoveWait {
     /// The update replaces the task anyway.
     #[error("its service is being updated")]
     Updating,
-    /// The update would go on if the task was replaced.
+    /// Replacing the task would continue the paused update.
     #[error("the update of its service is paused; continue it or roll it back")]
     UpdatePaused,
-    /// As many as may be replaced at a time are.
+    /// The limit of concurrent moves is reached.
     #[error("other tasks of its service are moving")]
     OthersMove,
     /// Stopping it would leave fewer than the service may do without.
@@ -46,13 +46,13 @@ pub enum MoveWait {
         MAX_UNAVAILABLE_LABEL
     )]
     NoneMayStop,
-    /// It ends by itself.
+    /// The task is part of a job, and ends by itself.
     #[error("it is a task of a job, which runs to its end")]
     Job,
     /// The node has it until nothing else is left.
     #[error("it is a task of a global service, which stops last")]
     Global,
-    /// It stays with its data.
+    /// The task stays with its data.
     #[error("it is sticky, so it stops last and then waits for this node")]
     Sticky,
     /// The new task is on its way.

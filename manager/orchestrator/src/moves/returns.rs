@@ -26,13 +26,13 @@ const STAY_MIN: Duration = Duration::from_secs(5 * 60);
 #[derive(Debug, Default)]
 struct Returns {
     since: BTreeMap<NodeId, SystemTime>,
-    /// The same, in order of time: a change of one node must not cost a look at all.
+    /// The same nodes in order of time, so that a change of one node does not visit all.
     by_time: BTreeSet<(SystemTime, NodeId)>,
 }
 
 impl Returns {
-    /// A new leader does not know who came back lately: all count, and if everything is even,
-    /// nothing moves.
+    /// A new leader does not know which nodes came back recently, so all count. If the tasks are
+    /// spread evenly, nothing moves.
     fn of(tables: &Tables, now: SystemTime) -> Returns {
         let accepting = tables.all::<Node>().filter(|node| node_accepts_tasks(node));
         let mut returns = Returns::default();
@@ -68,7 +68,7 @@ impl Returns {
         }
     }
 
-    /// When all of them have stayed.
+    /// The time at which all returned nodes have been up for long enough.
     fn due_at(&self) -> Option<SystemTime> {
         self.by_time.last().map(|(since, _)| *since + STAY_MIN)
     }

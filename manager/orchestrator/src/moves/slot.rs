@@ -30,7 +30,7 @@ const START_WAIT: Duration = Duration::from_secs(10);
 /// When to ask again whether the service can do without the old task.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Where the move of a slot stands.
+/// The state of a slot's move.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SlotMove<'a> {
     /// No task of it moves.
@@ -44,7 +44,7 @@ pub(crate) enum SlotMove<'a> {
         /// The new task.
         new: &'a Arc<Task>,
     },
-    /// The new task did not start, or nobody wants the move any more.
+    /// The new task did not start, or the move was cancelled.
     Failed,
 }
 
@@ -153,7 +153,7 @@ impl SlotState<'_> {
         decision
     }
 
-    /// Whether a task still runs whose move nobody wants any more.
+    /// Whether a task whose move was cancelled still runs.
     pub(crate) fn has_withdrawn_move(&self) -> bool {
         self.tasks.iter().any(|task| {
             TaskMove::planned(task).is_some_and(|planned| {

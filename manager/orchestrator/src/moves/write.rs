@@ -60,7 +60,7 @@ fn change(
     Ok(outcome)
 }
 
-/// Ends the emptying of a node, unless somebody has done so.
+/// Ends the drain of a node, unless it has ended already.
 pub(crate) fn end_drain(
     tx: &mut Tx,
     node: NodeId,

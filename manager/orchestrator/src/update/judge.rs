@@ -39,7 +39,7 @@ const QUERY_INTERVAL: Duration = Duration::from_secs(5);
 /// Consecutive results out of range that abort a canary.
 const FAILED_RESULTS_MAX: u32 = 3;
 
-/// In a query, this stands for the IDs of the canaries, as a regular expression.
+/// In a query, this is replaced with a regular expression for the IDs of the canaries.
 const TASKS_PLACEHOLDER: &str = "{{tasks}}";
 
 /// Canaries that are named in a query.
@@ -88,7 +88,7 @@ pub(crate) struct DueQuery {
     pub healthy_since: Instant,
 }
 
-/// What is remembered about one update.
+/// The state that the supervisor keeps for one update.
 #[derive(Debug, Default)]
 pub(crate) struct Judge {
     /// The version of the spec and the step.

@@ -12,7 +12,7 @@ use skep_proto::{pairing::placement_role, role_constraint::Form, swarmkit::Node}
 
 /// Prefix of labels that an operator set on a node.
 pub const NODE_LABELS: &str = "node.labels.";
-/// Prefix of keys that stand for labels that the engine was started with.
+/// The prefix of keys for the labels that the engine was started with.
 pub const ENGINE_LABELS: &str = "engine.labels.";
 
 /// Why a text is no constraint.

@@ -12,12 +12,12 @@ pub struct Reservation {
     pub nano_cpus: i64,
     /// Bytes.
     pub memory_bytes: i64,
-    /// How many of each kind.
+    /// The number of each kind of generic resource.
     pub generic: BTreeMap<String, i64>,
 }
 
 impl Reservation {
-    /// Of a task with this spec.
+    /// The reservation of a task with this spec.
     pub fn of(spec: Option<&TaskSpec>) -> Reservation {
         let resources = spec.and_then(|spec| spec.resources.as_ref());
         resources.and_then(|r| r.reservations.as_ref()).map_or_else(Reservation::default, asked)

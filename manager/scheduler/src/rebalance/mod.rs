@@ -34,15 +34,15 @@ use crate::{NodeIndex, SchedulerState};
 /// A task, and where it should go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PlannedMove {
-    /// Its service.
+    /// The service.
     pub service: ServiceId,
-    /// Its slot.
+    /// The slot.
     pub slot: u64,
     /// The task.
     pub task: TaskId,
-    /// Its node.
+    /// The node.
     pub from: NodeId,
-    /// Its new node.
+    /// The new node.
     pub to: NodeId,
 }
 
@@ -61,7 +61,7 @@ pub struct MovableService {
 /// or move already stay.
 pub fn rebalance(tables: &Tables, services: &[ServiceId], now: SystemTime) -> Vec<PlannedMove> {
     let mut state = SchedulerState::load(tables, now);
-    // Tasks without a node are placed meanwhile, but nobody knows where.
+    // Pending tasks are placed meanwhile, on nodes that are not known yet.
     state.forget_waiting();
     tables.all::<Task>().for_each(|task| follow_move(tables, &mut state, task, now));
     let services = services.iter().filter_map(|id| movable(tables, &state, *id)).collect();

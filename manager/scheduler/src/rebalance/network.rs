@@ -42,7 +42,7 @@ pub(super) struct Arc {
     pub part: usize,
     /// For tasks of a service on a node: how many are there now. Each one more is a move.
     pub home: Option<i64>,
-    /// What each one more needs there.
+    /// The resources that each further task needs on the node.
     pub room: Option<RoomNeeded>,
 }
 

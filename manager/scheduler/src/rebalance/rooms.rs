@@ -73,7 +73,7 @@ impl Rooms {
         self.planned.entry(arc).or_default().push(id);
     }
 
-    /// It is not planned any more.
+    /// Releases the resources of a move that is no longer planned.
     pub(super) fn release(&mut self, arc: usize) {
         if let Some(task) = self.planned.get_mut(&arc).and_then(Vec::pop) {
             self.state.revert(task);

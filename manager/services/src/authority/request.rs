@@ -116,7 +116,7 @@ pub(super) fn new_node(
     }
 }
 
-/// How far the answer to a node's request is.
+/// The state of a node's certificate request.
 pub(super) fn state(node: &Node) -> State {
     node.certificate
         .as_ref()

@@ -177,7 +177,7 @@ impl Signer {
         let ids: Vec<NodeId> = written.iter().map(|(task, ..)| task.node_id).collect();
         let results = self.store.batch_of_any_size(&written, |tx, (task, state, chain, err)| {
             let Some(node) = tx.get::<Node>(&task.node_id) else { return Ok(()) };
-            // A newer request stands in its place: that one is answered next.
+            // A newer request has replaced it, and is answered next.
             if self::task(node).is_none_or(|(_, present)| present != *task) {
                 return Ok(());
             }

@@ -132,7 +132,7 @@ fn urls_for(
     Ok(matching.map(|ca| ca.url.clone()).collect())
 }
 
-/// Nonsense counts as zero, which stands for the default.
+/// An invalid value counts as zero, which selects the default.
 fn duration(value: Option<&prost_types::Duration>) -> Duration {
     value.and_then(|value| Duration::try_from(*value).ok()).unwrap_or_default()
 }

@@ -29,7 +29,7 @@ use skep_control::control::service_status;
 pub struct Deployer {
     store: Store,
     clock: Clock,
-    /// For IDs and salts.
+    /// The source of IDs and salts.
     rng: Arc<Mutex<StdRng>>,
     /// Held from reading a stack until the writes that follow from it are made. Otherwise the end
     /// of one deployment could remove a secret that the plan of the next one counts on.
@@ -37,7 +37,7 @@ pub struct Deployer {
 }
 
 impl Deployer {
-    /// For the manager with this store.
+    /// Creates the deployer of one manager.
     pub fn new(store: Store, clock: Clock, rng: StdRng) -> Deployer {
         Deployer { store, clock, rng: Arc::new(Mutex::new(rng)), writing: Arc::default() }
     }

@@ -91,7 +91,7 @@ async fn connect_to_member(mut newcomer: Stream, hosts: Vec<IpAddr>) {
 /// The target engines in the order in which they are tried: ready workers, the preferred ones
 /// first, then the oldest. Managers are left out, because the new engine dials them itself.
 fn hosts<'a>(nodes: impl Iterator<Item = &'a Node>, newcomer: IpAddr) -> Vec<IpAddr> {
-    // The oldest of all by way of a heap of a few.
+    // A small heap finds the oldest ones without sorting all.
     let mut oldest = BinaryHeap::with_capacity(TRIES + 1);
     for node in nodes {
         let Some(addr) = address(node).filter(|addr| *addr != newcomer) else { continue };
@@ -108,7 +108,7 @@ fn hosts<'a>(nodes: impl Iterator<Item = &'a Node>, newcomer: IpAddr) -> Vec<IpA
     hosts
 }
 
-/// Where a worker is that is ready.
+/// The address of a worker, if it is ready.
 fn address(node: &Node) -> Option<IpAddr> {
     let status = node.status.as_ref().filter(|status| status.state() == State::Ready)?;
     if node.role() != NodeRole::Worker || node.manager_status.is_some() {

@@ -82,7 +82,7 @@ impl Selection {
             || task.node_id.parse().is_ok_and(|id| self.nodes.contains(&id))
     }
 
-    /// Where its logs are now.
+    /// Finds the nodes that have the selected logs now.
     pub fn found(&self, tables: &Tables) -> Found {
         let mut found = Found { nodes: self.nodes.clone(), unscheduled: BTreeSet::new() };
         let of_services = self.services.iter().flat_map(|id| tables.find::<Task>(By::Service(*id)));

@@ -22,15 +22,15 @@ const INCOMPLETE: &str =
 /// The state of a node when its logs are first needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
-    /// It listens for subscriptions.
+    /// The node listens for subscriptions.
     NodeStream,
-    /// It is up, and may listen soon.
+    /// The node is up, and may listen soon.
     Up,
-    /// It is down, or not in the cluster.
+    /// The node is down, or not in the cluster.
     Gone,
 }
 
-/// How far a node is.
+/// The progress of a node in one subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Source {
     /// Not listening yet; given up at this time.
@@ -38,7 +38,7 @@ enum Source {
     /// Announced to the node. Given up at this time, if there is one: with `follow`, a node without
     /// logs stays silent.
     Announced { until: Option<Duration> },
-    /// It publishes.
+    /// The node publishes its logs.
     Publishing,
     /// Finished or given up.
     Done,
@@ -61,7 +61,7 @@ pub struct Sources {
 /// How to announce a subscription to a listening node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Announcement {
-    /// It never heard of it.
+    /// The node has not received the subscription before.
     First,
     /// It may have heard of it before, and take a second telling for a mistake.
     Again,

@@ -73,7 +73,7 @@ pub fn listing(tables: &Tables, request: &ListMovesRequest, now: SystemTime) -> 
 fn drain(tables: &Tables, node: &Node) -> NodeDrain {
     let drain = Drain::of(node);
     let tasks = node.id.parse::<NodeId>().map(|id| tables.find::<Task>(By::Node(id)));
-    // Containers that somebody started on the node are not the managers' to stop.
+    // Managers do not stop standalone containers.
     let leaves = |task: &&Arc<Task>| is_on_worker(task) && !task.service_id.is_empty();
     let left = tasks.into_iter().flatten().filter(leaves).count();
     let details = drain.unwrap_or_default();

@@ -150,7 +150,8 @@ fn starts_first(service: &Service) -> bool {
     service.spec.as_ref().is_some_and(skep_objects::service::starts_first)
 }
 
-/// Stops the old tasks of those that found a node, which may make room for more. The others go on.
+/// Stops the old tasks whose replacements found a node, which may make room for more. The others
+/// keep running.
 fn stop_replaced(
     state: &mut SchedulerState,
     steps: &[&Step],

@@ -24,7 +24,7 @@ use skep_proto::{
 use skep_resources::job_schedule;
 use skep_store::{By, Tables};
 
-/// What the spec probably does not mean.
+/// Warnings about settings that are probably unintended.
 pub fn warnings(tables: &Tables, spec: &ServiceSpec) -> Vec<String> {
     let mut found = warnings::of_spec(spec);
     found.extend(may_lose_data(tables, spec).then(|| warnings::MAY_LOSE_DATA.to_owned()));

@@ -15,7 +15,7 @@ use crate::docker::api::{ERROR, blank::blank};
 
 /// The version that the stock engine has, for paths without one.
 const VERSION: &str = "/v1.41";
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A manager's Docker API.
 pub struct Side {
@@ -86,8 +86,8 @@ impl Side {
         }
         head += "\r\n";
         let mut stream = UnixStream::connect(&self.socket).unwrap();
-        stream.set_read_timeout(Some(ANSWER_TIME_MAX)).unwrap();
-        stream.set_write_timeout(Some(ANSWER_TIME_MAX)).unwrap();
+        stream.set_read_timeout(Some(ANSWER_TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(ANSWER_TIMEOUT)).unwrap();
         // A server may answer before it has read everything.
         let _ = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body));
         if given("Content-Length") {

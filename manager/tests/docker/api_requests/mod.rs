@@ -24,7 +24,7 @@ use crate::docker::{
 
 const REQUESTS: &str = include_str!("requests.txt");
 /// The time in which the managers have allocated what an object needs.
-const SETTLE_TIME_MAX: Duration = Duration::from_secs(3);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_are_answered_as_by_a_stock_manager() {
@@ -59,7 +59,7 @@ fn difference(request: &Command, kinds: &Kinds, stock: &Side, ours: &Side) -> Op
     }
     // What the managers add to an object comes a moment later.
     let mut last = None;
-    let settled = until_blocking("the same answer", SETTLE_TIME_MAX, || {
+    let settled = until_blocking("the same answer", SETTLE_TIMEOUT, || {
         last = compare();
         last.clone().map_or(Ok(()), Err)
     });

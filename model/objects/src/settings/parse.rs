@@ -9,7 +9,7 @@ pub(super) use crate::labels::boolean;
 use crate::service::DRAIN_DELAY_MAX;
 pub(super) use skep_input::duration::duration;
 
-/// Nobody promotes more canary steps than this.
+/// The most steps of a canary update.
 const STEPS_MAX: usize = 20;
 /// The autoscaler remembers its results for this long at most.
 const DOWN_AFTER_MAX: Duration = Duration::from_secs(60 * 60);

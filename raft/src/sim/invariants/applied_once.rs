@@ -4,7 +4,7 @@
 
 use super::{History, Violation};
 
-/// How far one replica is.
+/// The progress of one replica.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AppliedOnce {
     last: u64,
@@ -16,7 +16,7 @@ impl AppliedOnce {
         self.last = index;
     }
 
-    /// It is given an entry.
+    /// Records that the replica applies an entry.
     pub fn apply(&mut self, index: u64, history: &History) -> Result<(), Violation> {
         let violation = |detail| Err(Violation::new("applied_once", detail));
         if index <= self.last {

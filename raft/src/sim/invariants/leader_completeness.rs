@@ -40,7 +40,7 @@ impl LeaderCompleteness {
         }
         self.commits.insert(term, commit);
         for index in known + 1..=commit {
-            // What a snapshot stands for was seen elsewhere.
+            // Entries that a snapshot covers were checked elsewhere.
             let Some(written) = log.term(index) else { continue };
             self.terms.insert(index, written);
             for (later, (raft_id, log)) in self.leaders.range(term + 1..) {

@@ -35,7 +35,7 @@ pub struct Operation {
 pub enum Verdict {
     /// There is such an order.
     Linearizable,
-    /// There is none.
+    /// No valid order of the operations exists.
     NotLinearizable,
     /// The search was given up after [`STATES_MAX`] states.
     Undecided,

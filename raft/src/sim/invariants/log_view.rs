@@ -46,7 +46,7 @@ impl LogView {
         self.terms.last_key_value().map_or(self.base.0, |(index, _)| *index)
     }
 
-    /// Whether a snapshot stands for this entry.
+    /// Whether a snapshot covers this entry.
     pub fn covers(&self, index: u64) -> bool {
         index <= self.base.0
     }

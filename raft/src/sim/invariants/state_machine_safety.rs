@@ -11,7 +11,7 @@ use crate::Committed;
 /// A committed entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fact {
-    /// Its term.
+    /// The term.
     pub term: u64,
     /// The hash of its bytes.
     pub hash: u64,

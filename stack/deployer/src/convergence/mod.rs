@@ -48,11 +48,11 @@ pub struct Observed<'o> {
 pub struct Progress {
     /// `overall progress: 2 out of 3 tasks`.
     pub headline: String,
-    /// How far each slot or node is.
+    /// The progress of each slot or node.
     pub slots: Vec<SlotProgress>,
     /// Whether it is over.
     pub convergence: Convergence,
-    /// The service is for every node that it may be on, and that is none.
+    /// Whether the service is global and no node is eligible.
     pub has_no_nodes: bool,
     /// All tasks of a canary step run, and the update holds. The headline is its message.
     pub is_holding: bool,
@@ -69,7 +69,7 @@ pub struct Progress {
     pub completed: u64,
 }
 
-/// How far the task of a slot or node is.
+/// The progress of the task of one slot or node.
 #[derive(Debug, PartialEq)]
 pub struct SlotProgress {
     /// `1/3`, or the name of a node.
@@ -92,7 +92,7 @@ pub enum Convergence {
     AwaitsPromotion,
     /// Not as the spec says, and nothing is left that could change it.
     Stuck(String),
-    /// It will not be as the spec says.
+    /// The service will not converge.
     Failed(String),
 }
 

@@ -37,7 +37,7 @@ impl Stability {
         Some(needed.saturating_sub(now - since))
     }
 
-    /// When that is.
+    /// The time at which the wait ends.
     pub fn over_at(&self, now: Instant) -> Option<Instant> {
         // Never in the past: what is over was handled.
         self.since.map(|(_, since, needed)| (since + needed).max(now + Duration::from_millis(1)))

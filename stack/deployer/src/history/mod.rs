@@ -34,7 +34,7 @@ pub struct Record {
     pub deployment: Deployment,
     /// Whether it is stored as a typed object. If not, an older command line has made it.
     pub is_typed: bool,
-    /// Its configs.
+    /// The configs.
     configs: Vec<StoredPayload>,
     /// Set if the content is not in parts of its own yet.
     unstored: Option<Packed>,

@@ -27,7 +27,7 @@ pub struct Stored(HashMap<(Kind, String), Vec<StoredPayload>>);
 
 /// What becomes of a secret or config of the file.
 pub struct Version {
-    /// Its name in the file.
+    /// The name in the file.
     pub file_name: String,
     /// The object under its stored name.
     pub payload: Payload,
@@ -125,7 +125,7 @@ impl Version {
         }
     }
 
-    /// Its entry in the plan.
+    /// The entry in the plan.
     pub fn change(&self) -> PayloadChange {
         PayloadChange {
             action: self.action.into(),

@@ -26,9 +26,9 @@ const FAILING_JOB_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A service of the content that the deployment applies.
 pub struct Item {
-    /// Its index in the content.
+    /// The index in the content.
     pub index: u32,
-    /// What it is to be, with names.
+    /// The desired spec, with names in place of IDs.
     pub spec: ServiceSpec,
     pub after: Vec<Dependency>,
     /// The services that have a port which it needs.
@@ -56,7 +56,7 @@ pub struct Item {
 
 /// A service that an item waits for.
 pub struct Dependency {
-    /// Its position among the items.
+    /// The position among the items.
     pub item: usize,
     pub condition: DependencyCondition,
     pub is_optional: bool,
@@ -229,7 +229,7 @@ impl Item {
         }
     }
 
-    /// Whether it is for every suitable node, and there is none.
+    /// Whether the service is global and no node is eligible.
     pub fn has_no_nodes(&self) -> bool {
         self.progress.as_ref().is_some_and(|progress| progress.has_no_nodes)
     }
@@ -265,7 +265,7 @@ pub fn shortened(text: &str) -> String {
     text.chars().take(CHARS_MAX).collect()
 }
 
-/// What is wrong with the first task that is in trouble.
+/// The error of the first task that is failing or unschedulable.
 fn trouble(progress: &Progress) -> &str {
     let mut troubles = progress.slots.iter().map(|slot| slot.trouble.as_str());
     troubles.find(|trouble| !trouble.is_empty()).unwrap_or_default()

@@ -25,8 +25,8 @@ use crate::{
 
 /// The default for how long a deployment may make no progress.
 const PROGRESS_DEADLINE: Duration = Duration::from_secs(600);
-/// How long a service may be in trouble while a later deployment waits. That one is probably the
-/// fix.
+/// The time for which a service may be failing or unschedulable while a later deployment waits.
+/// That one is probably the fix.
 const TROUBLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most names of pruned services that are stored.
 const REMOVED_MAX: usize = 10_000;

@@ -88,8 +88,8 @@ fn shut_out(tx: &mut Tx, id: &NodeId) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// When the node's last certificate runs out; none if there is none that can be read, and then it
-/// stays shut out for ever.
+/// The expiry of the node's last certificate. Without a readable one, the node stays blacklisted
+/// forever.
 fn certificate_expiry(node: &Node) -> Option<Timestamp> {
     let chain = Certificate::from_pem(&node.certificate.as_ref()?.certificate).ok()?;
     Some(Timestamp::from(chain.first()?.not_after))

@@ -9,7 +9,7 @@ use skep_proto::{
     },
 };
 
-/// How long a container has to stop.
+/// The time between the stop signal and the kill of a container.
 const STOP_GRACE_SECONDS: i64 = 10;
 /// How long until a task that ended is replaced.
 const RESTART_DELAY_SECONDS: i64 = 5;

@@ -12,11 +12,11 @@ use super::{
     update::advanced,
 };
 
-/// Stands for the id that a service would get. Ids that are given out are longer.
+/// The placeholder for the ID that a service would get. Real IDs are longer.
 const NO_ID: &str = "planned";
 
-/// What would be stored. An empty id stands for a service to be created; a version, when there is
-/// one, must be that of the stored service.
+/// The service as it would be stored. An empty ID means a new service. A version, if given, must be
+/// that of the stored service.
 pub fn prospective(
     tables: &Tables,
     service_id: &str,

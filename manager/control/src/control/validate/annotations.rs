@@ -88,7 +88,7 @@ fn alphanumeric_with(name: &str, others: &[u8]) -> bool {
 
 /// The parts of an extension: any name, which becomes the kind of its resources.
 pub fn extension(annotations: &Option<Annotations>, description: &str) -> Checked {
-    /// A description is a text for people.
+    /// The longest description.
     const DESCRIPTION_BYTES_MAX: usize = 64 * 1024;
     named(annotations, "extension")?;
     ensure(description.len() <= DESCRIPTION_BYTES_MAX, || {
@@ -101,7 +101,7 @@ pub fn extension(annotations: &Option<Annotations>, description: &str) -> Checke
 
 /// The parts of a resource.
 pub fn resource(annotations: &Option<Annotations>, kind: &str, payload: Option<&Any>) -> Checked {
-    /// As much as a config may hold.
+    /// The largest payload; the same as that of a config.
     const PAYLOAD_BYTES_MAX: usize = 1000 * 1024;
     named(annotations, "resource")?;
     if kind.is_empty() {

@@ -4,8 +4,8 @@ use skep_scheduler::placement::Constraints;
 
 use super::{Checked, Invalid, ensure};
 
-/// Each node is held against each constraint whenever the service's tasks look for nodes. Nobody
-/// writes as many by hand.
+/// The scheduler checks each constraint on each node, so their number is limited. Hand-written
+/// specs have far fewer.
 const CONSTRAINTS_MAX: usize = 1_000;
 
 /// The constraints of one task. A key that no node has is not an error: then no node matches.

@@ -6,7 +6,7 @@ use skep_proto::prost_types::Duration;
 
 use super::{Checked, refuse};
 
-/// A duration that must not be negative; absent is none.
+/// Validates an optional duration that must not be negative.
 ///
 /// It must also fit Go's `time.Duration` (292 years): stock agents and managers read it so.
 pub fn non_negative(duration: Option<&Duration>, what: &str) -> Checked<Option<StdDuration>> {

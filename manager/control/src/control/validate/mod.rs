@@ -38,7 +38,7 @@ use prost::Message;
 /// Why a spec is refused. The variant decides the gRPC code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
-    /// It can never be right: InvalidArgument.
+    /// The request is invalid in any state; the code is `InvalidArgument`.
     #[error("{0}")]
     Argument(String),
     /// It asks for something that is not supported: Unimplemented.

@@ -1,4 +1,4 @@
-//! When a task that ended is replaced.
+//! Validates restart policies.
 
 use skep_proto::swarmkit::{RestartPolicy, restart_policy::RestartCondition};
 

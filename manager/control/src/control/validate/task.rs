@@ -1,4 +1,4 @@
-//! What each task of a service is to be.
+//! Validates task specs.
 
 use skep_objects::quote::shown;
 use skep_proto::swarmkit::{

@@ -89,7 +89,7 @@ fn describe(kind: ErrorKind) -> String {
 enum Usage {
     /// In a container's spec.
     Spec,
-    /// As the data of a secret or config.
+    /// The template is the data of a secret or config.
     Payload,
 }
 

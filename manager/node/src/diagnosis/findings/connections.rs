@@ -19,8 +19,8 @@ pub fn ports(facts: &Facts<'_>) -> Vec<Finding> {
     for (manager, report) in facts.reports() {
         for connection in &report.connections {
             let target = facts.managers.iter().find(|other| other.node_id == connection.node_id);
-            // A manager that is gone altogether is a finding of its own. Without engines nobody
-            // needs their port.
+            // An unreachable manager has its own finding. The gossip port matters only if there are
+            // engines.
             let is_lost = target.is_some_and(|other| other.report.is_none() && !other.unsupported);
             if is_lost || connection.gossip && !has_engines {
                 continue;

@@ -49,7 +49,7 @@ fn voters<'a>(facts: &Facts<'a>) -> Vec<&'a DiagnosisManager> {
     facts.managers.iter().filter(|manager| !learners.contains(&*manager.node_id)).collect()
 }
 
-/// How many more managers may fail.
+/// Reports how many more managers may fail.
 pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
     if !facts.has_group() {
         return Vec::new();

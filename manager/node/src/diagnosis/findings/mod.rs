@@ -1,7 +1,7 @@
 //! What is wrong, as pure functions of the managers' reports and the stored objects.
 //!
-//! Each check says what it found, or that nothing is wrong. It says nothing at all where it does
-//! not apply.
+//! Each check reports its findings, or that nothing is wrong. A check that does not apply reports
+//! nothing.
 
 mod certificates;
 mod clocks;
@@ -29,7 +29,7 @@ use skep_proto::{
 };
 use skep_store::Tables;
 
-/// What the checks look at.
+/// The input of the checks.
 pub struct Facts<'a> {
     /// By the clock of the manager that is asked.
     pub now: SystemTime,
@@ -99,7 +99,7 @@ impl<'a> Facts<'a> {
     }
 }
 
-/// What people know the manager by.
+/// The name of a manager in findings.
 fn name(manager: &DiagnosisManager) -> &str {
     let names = [&manager.hostname, &manager.node_id];
     names.into_iter().find(|name| !name.is_empty()).map_or("this machine", String::as_str)

@@ -77,7 +77,7 @@ pub fn failing_tasks(facts: &Facts<'_>) -> Vec<Finding> {
     tables.all::<Service>().filter_map(finding).take(LISTED_MAX).collect()
 }
 
-/// Tasks of the current spec that failed lately; none if the service does not try any more.
+/// The recently failed tasks of the current spec; empty if the service has stopped retrying.
 fn recent_failures<'t>(
     tables: &'t Tables,
     service: &Service,

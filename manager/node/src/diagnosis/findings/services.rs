@@ -32,7 +32,7 @@ pub fn replicas(facts: &Facts<'_>) -> Vec<Finding> {
         };
         return vec![Finding::fine(ID, what)];
     }
-    // Those of which nothing runs come first.
+    // Services without a running task come first.
     below.sort_by_key(|(running, wanted, service)| {
         (running * 100 / wanted.max(&1), names::service(service).to_owned())
     });

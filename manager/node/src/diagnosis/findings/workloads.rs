@@ -52,7 +52,7 @@ pub fn sticky_slots(facts: &Facts<'_>) -> Vec<Finding> {
     tables.all::<Task>().filter_map(finding).take(LISTED_MAX).collect()
 }
 
-/// Canary updates that hold until somebody acts.
+/// Reports canary updates that wait for an operator.
 pub fn canaries(facts: &Facts<'_>) -> Vec<Finding> {
     of_services(facts, |tables, service| {
         let (name, message) = (names::service(service), step_message(service)?);

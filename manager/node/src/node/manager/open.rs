@@ -45,7 +45,7 @@ pub async fn open_log(
 /// A raft node that has started.
 pub struct RunningRaft {
     pub raft: NodeHandle,
-    /// What other managers call.
+    /// The services that other managers call.
     pub services: RaftServices,
     pub leadership: watch::Receiver<Leadership>,
     /// The members that refuse this one, and why.

@@ -149,7 +149,7 @@ impl Explained<'_> {
         }))
     }
 
-    /// Of a task that does not look for a node.
+    /// Explains a task that is not waiting for a node.
     fn elsewhere(&mut self, task: &Task) -> reason::Reason {
         let mut reason = reason::reason(self.tables, task);
         if let Some(moved) = moved::moved(self.tables, &mut self.moves, task) {

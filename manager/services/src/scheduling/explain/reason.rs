@@ -41,7 +41,7 @@ impl Reason {
     }
 }
 
-/// Of a task that does not look for a node.
+/// Explains a task that is not waiting for a node.
 pub fn reason(tables: &Tables, task: &Task) -> Reason {
     let mut reason = of_state(tables, task);
     let service = tables.get_text::<Service>(&task.service_id);

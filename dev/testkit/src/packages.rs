@@ -48,7 +48,7 @@ pub fn node_packages(all: &Path, name: &str, packages: &[&str]) -> Option<PathBu
 /// The folder with Python packages, for `PYTHONPATH`.
 pub fn python_packages(all: &Path, name: &str, packages: &[&str]) -> Option<PathBuf> {
     installed(all, name, |dir| {
-        run(pip("install").arg("--target").arg(dir).args(packages))?;
+        run(pip("install").args(["--no-compile", "--target"]).arg(dir).args(packages))?;
         Ok(())
     })
 }

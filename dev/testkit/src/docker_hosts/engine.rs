@@ -192,9 +192,7 @@ impl DockerHost {
 
     /// Waits until the engine answers.
     pub fn wait_until_up(&self) -> Result<(), HostsError> {
-        self.wait_for("the engine to answer", UP_LIMIT, || {
-            self.docker(&["version", "--format", "{{.Server.Version}}"]).map(drop)
-        })
+        self.wait_for("the engine to answer", UP_LIMIT, || self.containers("none", false).map(drop))
     }
 
     /// The network namespace from which the engine sends requests for published ports to

@@ -29,7 +29,9 @@ impl Crate {
     /// Its files without tests and generated code.
     pub fn product_sources(&self) -> Vec<Source> {
         let mut sources = sources(&root().join(&self.folder).join("src"));
-        sources.retain(|source| !source.path.contains("/tests") && !source.path.contains("_tests"));
+        let is_test =
+            |path: &str| ["/tests", "_tests", "/testing"].iter().any(|it| path.contains(it));
+        sources.retain(|source| !is_test(&source.path));
         for source in &mut sources {
             let end = source.text.find("#[cfg(test)]\nmod tests {").unwrap_or(source.text.len());
             source.text.truncate(end);

@@ -25,12 +25,13 @@ use super::{
 /// Handles expired nodes.
 ///
 /// Time in which the leader stalled does not count, and no node expires while the leader has no
-/// quorum.
+/// quorum, or while nodes reconnect after a manager has left.
 pub(super) async fn sweep(leadership: &Leadership) {
     let mut ticks = interval(SWEEP_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut stalls = StallDetector::default();
     let mut last = (Instant::now(), leadership.clock.now());
+    let mut managers = leadership.group.members().len();
     loop {
         leadership.metrics.held_nodes.set(leadership.liveness.lock().held() as i64);
         ticks.tick().await;
@@ -45,10 +46,14 @@ pub(super) async fn sweep(leadership: &Leadership) {
                     stall = ?steady.max(wall),
                     "the leader stalled; extending the heartbeat deadlines of all nodes"
                 );
-                let until = leadership.listened() + reconnect_timeout(leadership.sessions.len());
-                leadership.liveness.lock().extend_deadlines(until);
+                allow_reconnects(leadership);
                 continue;
             }
+        }
+        // A manager that leaves ends the sessions that pass through it, its own among them.
+        let managers_before = std::mem::replace(&mut managers, leadership.group.members().len());
+        if managers < managers_before {
+            allow_reconnects(leadership);
         }
         leadership.adjust_period(&leadership.store.view());
         if !leadership.liveness.lock().is_due(leadership.listened()) {
@@ -72,6 +77,12 @@ pub(super) async fn sweep(leadership: &Leadership) {
             act(leadership, expired).await;
         }
     }
+}
+
+/// Extends all deadlines by the time that nodes need to open new sessions.
+fn allow_reconnects(leadership: &Leadership) {
+    let until = leadership.listened() + reconnect_timeout(leadership.sessions.len());
+    leadership.liveness.lock().extend_deadlines(until);
 }
 
 /// Records which nodes have not registered with the new leader, after a delay.

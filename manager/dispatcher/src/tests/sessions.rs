@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use skep_proto::swarmkit::{Cluster, Node, node_status::State};
+use skep_raft_group::RaftGroup as _;
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use super::{Running, refusal, seconds, until};
-use crate::timing::GOSSIP_PORT_RELEASE_DELAY;
+use crate::timing::{GOSSIP_PORT_RELEASE_DELAY, RECONNECT_TIMEOUT};
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_registers_is_ready_before_it_hears_anything() {
@@ -56,6 +57,18 @@ async fn every_change_that_concerns_a_node_makes_a_full_message() {
     let message = messages.next().await.unwrap();
     assert_eq!(message.root_ca, "new root");
     assert!(message.node.is_some() && message.network_bootstrap_keys.len() == 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_has_time_to_reconnect_after_a_manager_has_left() {
+    let running = Running::with(&[("w", State::Unknown)]).await;
+    running.session("w").await.unwrap().next().await.unwrap();
+    sleep(seconds(10)).await;
+    running.group.remove(2).await.unwrap();
+    sleep(RECONNECT_TIMEOUT - seconds(1)).await;
+    assert_eq!(running.stored("w").0, State::Ready);
+    sleep(seconds(3)).await;
+    assert_eq!(running.stored("w").0, State::Down);
 }
 
 #[tokio::test(start_paused = true)]

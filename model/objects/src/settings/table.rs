@@ -54,12 +54,14 @@ settings! {
             parallelism",
         form: Named("NUMBER|SHARE"),
         since: Since::Moves,
+        without_skep: "have no limit on the tasks that a drain stops at a time",
     }
 
     REBALANCE = REBALANCE_LABEL, rebalance: () = parse::rebalance {
         help: "Spread the tasks evenly again when nodes have come back",
         form: Named("on-return"),
         since: Since::Moves,
+        without_skep: "are not spread evenly again when nodes have come back",
     }
 
     DRAIN_DELAY = "skep.drain-delay", drain_delay: Duration = parse::drain_delay {

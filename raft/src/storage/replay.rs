@@ -245,7 +245,7 @@ impl Reader<'_> {
     fn is_zero_from(&self, mut at: u64) -> Result<bool, StorageError> {
         while at < self.len {
             let piece = self.piece(at)?;
-            if piece.iter().any(|byte| *byte != 0) {
+            if piece != vec![0; piece.len()] {
                 return Ok(false);
             }
             at += piece.len() as u64;

@@ -157,7 +157,7 @@ impl SimFileState {
     }
 
     pub fn set_len(&mut self, len: usize) {
-        self.current.resize(len, 0);
+        resize(&mut self.current, len);
         self.unsynced.push(Change::SetLen(len));
     }
 
@@ -165,7 +165,7 @@ impl SimFileState {
         for change in self.unsynced.drain(..) {
             match change {
                 Change::Write { offset, data } => write_into(&mut self.durable, offset, &data),
-                Change::SetLen(len) => self.durable.resize(len, 0),
+                Change::SetLen(len) => resize(&mut self.durable, len),
             }
         }
     }
@@ -177,7 +177,7 @@ impl SimFileState {
             match change {
                 Change::SetLen(len) => {
                     if survival.survives(rng) {
-                        self.durable.resize(len, 0);
+                        resize(&mut self.durable, len);
                     }
                 }
                 Change::Write { offset, data } => {
@@ -201,10 +201,17 @@ impl SimFileState {
     }
 }
 
+/// Like `Vec::resize` with zeros, which writes them one by one in a debug build.
+fn resize(bytes: &mut Vec<u8>, len: usize) {
+    bytes.truncate(len);
+    let mut zeros = vec![0; len - bytes.len()];
+    bytes.append(&mut zeros);
+}
+
 fn write_into(into: &mut Vec<u8>, offset: usize, data: &[u8]) {
     let end = offset + data.len();
     if into.len() < end {
-        into.resize(end, 0);
+        resize(into, end);
     }
     into[offset..end].copy_from_slice(data);
 }

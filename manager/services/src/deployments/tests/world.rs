@@ -267,7 +267,7 @@ async fn work(store: Store, clock: Clock, starts: Arc<Mutex<BTreeMap<String, usi
             let changes: Vec<_> = tx
                 .all::<Task>()
                 .filter(|task| !is_on_lost_node(tx, task) && !is_leaving(task))
-                .filter_map(|task| Some((Task::clone(task), next_state(task)?)))
+                .filter_map(|task| next_state(task).map(|next| (Task::clone(task), next)))
                 .collect();
             for (mut task, next) in changes {
                 if next == TaskState::Running {

@@ -12,8 +12,8 @@ const require = createRequire(`${packages}/`);
 const { chromium } = require('playwright-core');
 export const axe = require.resolve('axe-core');
 
-/** On a busy machine everything takes longer. */
-const TIME_MAX = 30_000;
+/** Several browsers and a thousand workers may share two cores with other tests. */
+const TIMEOUT = 120_000;
 export const PATHS = [
   '/',
   '/topology',
@@ -38,7 +38,7 @@ export const complaints = [];
 /** @param {BrowserContext} context */
 export async function open(context) {
   const page = await context.newPage();
-  page.setDefaultTimeout(TIME_MAX);
+  page.setDefaultTimeout(TIMEOUT);
   page.on('pageerror', (error) => complaints.push(`${page.url()}: ${error.stack}`));
   page.on('dialog', (dialog) => complaints.push(`a script of others ran: ${dialog.message()}`));
   page.on('console', (message) => message.type() === 'error' && complaints.push(`${page.url()}: ${message.text()}`));

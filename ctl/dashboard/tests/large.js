@@ -64,7 +64,6 @@ for (let index = 0; index < 4; index += 1) {
 }
 
 await inBrowser(async (page) => {
-  page.setDefaultTimeout(120_000);
   await visit(page, '/services');
   await page.getByText(`${REPLICAS}/${REPLICAS}`).nth(3).waitFor();
   const service = skep('service', 'inspect', '--format', '{{.ID}}', 'web-0');

@@ -5,7 +5,7 @@ use std::time::Duration;
 use skep_proto::swarmkit::{RemoveNodeRequest, TaskState, node_status::State};
 
 use super::{
-    notes::{Notes, WORK},
+    notes::{HELD_WORK, Notes},
     scene::{Scene, describe, running, state},
     spec::{global, replicated, replicated_job},
 };
@@ -62,10 +62,11 @@ async fn an_engine_returns_before_it_counts_as_down(
 async fn killed_and_away(scene: &Scene, Services { web, agent }: &Services) {
     let engine = scene.engine(0);
     let notes = Notes::new();
-    let job = scene.create(&notes.kept_by(replicated_job("reports", 3, 3), WORK)).await;
+    let job = scene.create(&notes.kept_by(replicated_job("reports", 3, 3), HELD_WORK)).await;
     scene.wait_until("the work to begin", || notes.began() == 3).await;
     engine.kill().unwrap();
     scene.wait_state(engine, State::Down).await;
+    notes.release();
     assert_eq!(scene.wait_running(web, 6).await, [0, 3, 3], "they are not moved");
     assert_eq!(scene.wait_running(agent, 2).await, [0, 1, 1]);
     scene.wait_complete(&job, 3).await;

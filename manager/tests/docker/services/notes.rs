@@ -9,6 +9,10 @@ use super::spec::Spec;
 /// A script that takes a second and records its start and end.
 pub const WORK: &str = "echo begin $TASK >> /done/log; sleep 1; echo end $TASK >> /done/log";
 
+/// A script that records its start, and its end after [`Notes::release`].
+pub const HELD_WORK: &str = "echo begin $TASK >> /done/log; \
+    until [ -e /done/released ]; do sleep 0.2; done; echo end $TASK >> /done/log";
+
 /// The records of one job.
 pub struct Notes(TempDir);
 
@@ -20,6 +24,11 @@ impl Notes {
     /// Makes the job run this script and write to these records.
     pub fn kept_by(&self, job: Spec, script: &str) -> Spec {
         job.script(script).env("TASK", "{{.Task.ID}}").folder(self.folder(), "/done")
+    }
+
+    /// Lets [`HELD_WORK`] end.
+    pub fn release(&self) {
+        std::fs::write(self.folder().join("released"), "").unwrap();
     }
 
     fn folder(&self) -> &Path {

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use regex_lite::Regex;
 use skep_proto::skep::DaemonState;
 use skep_testkit::{
     described::{Described, differences},
@@ -50,7 +51,7 @@ async fn open(release: &ReleasedState, kind: &str) -> Skepd {
 
 /// Which `skep` reads a state.
 enum Client {
-    /// That of this version. It may print more fields than were recorded.
+    /// That of this version. It may add fields and omit empty ones.
     Current,
     /// That of the release. It must print exactly what was recorded.
     Released(PathBuf),
@@ -65,6 +66,11 @@ impl Client {
         };
         run_skep(program, manager, arguments, input)
     }
+}
+
+/// Times have been printed as Go prints them since 2c7079a.
+fn without_trailing_zeros(json: &str) -> String {
+    Regex::new(r#"(\.\d*[1-9])0+Z""#).unwrap().replace_all(json, r#"${1}Z""#).into_owned()
 }
 
 fn compare(release: &ReleasedState, kind: &str, client: &Client, manager: &Skepd) {
@@ -84,10 +90,15 @@ fn compare(release: &ReleasedState, kind: &str, client: &Client, manager: &Skepd
             described.add_json(file, &json_values(text).into());
             described.without(changing)
         };
-        let recorded = described(&release.recorded(kind, file));
-        let printed = match client {
-            Client::Current => described(&text).within(&recorded),
-            Client::Released(_) => described(&text),
+        let recorded = release.recorded(kind, file);
+        let (recorded, printed) = match client {
+            Client::Current => {
+                let [recorded, printed] = [&recorded, &text]
+                    .map(|text| described(&without_trailing_zeros(text)).without_empty());
+                let printed = printed.within(&recorded);
+                (recorded, printed)
+            }
+            Client::Released(_) => (described(&recorded), described(&text)),
         };
         found.extend(differences(&recorded, &printed, &[]));
     }

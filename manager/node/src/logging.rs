@@ -72,7 +72,7 @@ impl Logger {
 
 /// Former modules of `skep_manager`, and where they are now. A level for `skep_manager` includes
 /// them.
-const MOVED_MODULES: [(&str, &str); 12] = [
+const MOVED_MODULES: [(&str, &str); 13] = [
     // The modules of these crates have kept their names.
     ("", "skep_control"),
     ("", "skep_engine"),
@@ -82,6 +82,7 @@ const MOVED_MODULES: [(&str, &str); 12] = [
     ("::containers::node", "skep_engine::containers"),
     ("::dispatcher", "skep_dispatcher"),
     ("::enforcer", "skep_scheduler::enforcer"),
+    ("::leader::dead_managers", "skep_services::dead_managers"),
     ("::leader::raft_timing", "skep_control::raft_timing"),
     ("::orchestrator", "skep_orchestrator"),
     ("::scheduler", "skep_scheduler"),

@@ -1,18 +1,20 @@
 //! The gRPC services beside Control, and the small control loops of the leader.
 //!
-//! Each module is a service or a loop over the store. None knows the daemon that runs it:
-//! `skep-node` creates them and puts them on its listeners.
+//! Each module is a service or a loop over the store; `oidc` is the client of identity providers.
+//! None knows the daemon that runs it: `skep-node` creates them and puts them on its listeners.
 
 #![forbid(unsafe_code)]
 
 pub mod authority;
 pub mod containers;
+pub mod dead_managers;
 pub mod deployments;
 pub mod gossip;
 pub mod keys;
 pub mod logs;
 pub mod moves;
 pub mod networks;
+pub mod oidc;
 pub mod pairing;
 pub mod roles;
 pub mod scheduling;

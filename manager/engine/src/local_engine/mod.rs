@@ -19,7 +19,10 @@ use async_trait::async_trait;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use skep_docker::server::engine::Engine;
-use skep_node::engine::{EngineJoinOptions, LocalEngine};
+use skep_node::{
+    daemon::{Daemon, State},
+    engine::{EngineJoinOptions, LocalEngine},
+};
 use skep_proto::skep::{ContainerAccess, GetStatusResponse};
 use tokio::{
     sync::watch,
@@ -31,7 +34,6 @@ use tracing::warn;
 pub use self::pair::send as pair;
 use self::{follower::Follower, problem::Problem};
 use crate::containers;
-use skep_node::daemon::{Daemon, State};
 
 /// Interval for noticing that an engine was reset or joined another swarm.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);

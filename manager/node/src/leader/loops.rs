@@ -1,9 +1,9 @@
 //! The list of the leader's control loops.
 
 use skep_control::{prometheus, raft_timing};
-use skep_services::{keys, logs, roles};
+use skep_services::{dead_managers, keys, logs, roles};
 
-use super::{LeaderServices, ManagerContext, dead_managers, lifecycle::Loop};
+use super::{LeaderServices, ManagerContext, lifecycle::Loop};
 use crate::backup::former_members;
 
 /// The loops of one leadership, one per line. A loop gets the time and random numbers only from its

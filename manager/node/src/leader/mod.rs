@@ -6,7 +6,6 @@
 //! through the store.
 
 mod bootstrap;
-mod dead_managers;
 pub mod defaults;
 mod lifecycle;
 mod loops;

@@ -10,15 +10,13 @@ use skep_proto::{
     skep::{CredentialKind, Grant, IdentityProvider, Role, User, UserAuthority, UserCredential},
 };
 use skep_resources::{Typed, users};
+use skep_services::oidc::CLAIM_BYTES_MAX;
 use skep_store::{Tables, Tx};
 
 use skep_control::control::errors::ControlError;
 
 /// The longest name of a local user, a provider or a stack.
 const NAME_BYTES_MAX: usize = 63;
-
-/// The longest name of a group, or of a user at a provider.
-pub(super) const CLAIM_BYTES_MAX: usize = 255;
 
 /// Each call decodes its user, so these bound its cost.
 const CREDENTIALS_MAX: usize = 100;

@@ -5,18 +5,18 @@
 //! the request path.
 
 mod accounts;
-mod oidc;
 mod service;
 mod sign_in;
 
 use std::sync::Arc;
 
+use skep_control::control::errors::ControlError;
+use skep_services::oidc;
 use skep_store::{Refusal, Tx, View};
 use tonic::{Response, Status};
 
 pub(crate) use self::{accounts::credential_id, sign_in::SIGNED_IN_USER};
 use crate::access::Access;
-use skep_control::control::errors::ControlError;
 
 /// The services Users and Authentication. Cheap to clone.
 #[derive(Clone)]

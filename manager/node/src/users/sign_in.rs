@@ -12,13 +12,13 @@ use skep_proto::skep::{
     self, CredentialKind, IdentityProvider, User, authentication_server::Authentication,
 };
 use skep_resources::users;
+use skep_services::oidc::{self, Person};
 use skep_store::Tx;
 use tonic::{Request, Response, Status};
 
 use super::{
     UsersService,
     accounts::{self, NewCredential, is_expired, provider_of, save},
-    oidc::{self, Person},
 };
 
 /// The metadata of a response with the name of the user who has signed in, for the audit log.

@@ -19,13 +19,13 @@ mod tests;
 use std::sync::Arc;
 
 use skep_ca::{Clock, SecurityConfig};
+use skep_control::{control::CaChange, failure_throttle::failure_throttle, random::RandomSource};
 use skep_listener::throttle::Throttle;
 use skep_proto::ids::ClusterId;
 use skep_store::Store;
 use tokio::sync::watch;
 
 pub use self::{ca_service::CaService, node_ca_service::NodeCaService};
-use skep_control::{control::CaChange, failure_throttle::failure_throttle, random::RandomSource};
 
 /// The authority of one manager: its services answer on every manager, its loops run on the leader.
 #[derive(Clone)]

@@ -16,13 +16,13 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_ca::Clock;
+use skep_control::control::service_status;
 use skep_deployer::Swarm;
 use skep_proto::{prost_types::Timestamp, swarmkit::Service};
 use skep_store::{Store, Tables};
 
 pub use self::service::DeploymentsService;
 pub use self::service::REQUEST_BYTES_MAX;
-use skep_control::control::service_status;
 
 /// What the service and the control loop share. Cheap to clone.
 #[derive(Clone)]

@@ -6,7 +6,8 @@ use skep_objects::quote::bare;
 use skep_proto::skep::IdentityProvider;
 use tonic::Status;
 
-use crate::users::accounts::CLAIM_BYTES_MAX;
+/// The longest name of a group, or of a user at a provider.
+pub const CLAIM_BYTES_MAX: usize = 255;
 
 /// The longest token. One with a thousand groups fits.
 const TOKEN_BYTES_MAX: usize = 64 << 10;

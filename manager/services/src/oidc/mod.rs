@@ -10,8 +10,8 @@ use skep_proto::skep::{GetSignInUrlRequest, IdentityProvider, SignInRequest};
 use tonic::Status;
 
 use self::{http::Failed, id_token::Claims};
-pub(super) use self::{
-    id_token::{Person, issuer_of},
+pub use self::{
+    id_token::{CLAIM_BYTES_MAX, Person, issuer_of},
     keys::Providers,
 };
 

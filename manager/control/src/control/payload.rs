@@ -2,7 +2,7 @@
 //! data of a secret.
 //!
 //! [`new`], [`update_labels`] and [`remove`] hold the rules, and work within any transaction. The
-//! modules [`secret`] and [`config`] wrap them as rpcs.
+//! modules `secret` and `config` wrap them as rpcs.
 
 use std::sync::Arc;
 

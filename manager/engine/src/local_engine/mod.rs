@@ -3,7 +3,7 @@
 //!
 //! Nothing is stored here. Each pass (`follower`) compares what the two report, so it does not
 //! matter which of them was restarted, started late or was reset. An engine in another swarm is
-//! left alone. The leader's side is [`skep_services::pairing`].
+//! left alone. The leader's side is in `skep-services`.
 
 mod follower;
 mod join;

@@ -22,7 +22,7 @@
 //!
 //! # The smallest node
 //!
-//! A group of one that counts, in a temporary folder. `raft/examples` has two complete programs
+//! A group of one that counts, in a temporary folder. `examples/` has two complete programs
 //! with clients, changing membership and tests against real failures: a key/value store
 //! (docs/kv.md) and an ordering service.
 //!

@@ -23,7 +23,7 @@ use skep_store::Tables;
 
 use super::{
     change::Change,
-    dirty::differs_from,
+    dirty::{differs_from, has_same_containers, is_dirty},
     job_run::retired_state,
     leaving,
     nodes::{Eligibility, eligibility_for, is_unavailable, job_eligibility, waits_until},
@@ -422,14 +422,14 @@ impl Decision {
 }
 
 /// The tasks that hold a slot: the wanted ones. If there is none, the newest task holds it if the
-/// restart policy forbids a replacement. A rollback gives such a slot one new task.
+/// restart policy forbids a replacement. A rollback of its spec gives the slot a new task.
 pub(super) fn holders<'a>(service: &Service, tasks: &[&'a Arc<Task>]) -> Vec<&'a Arc<Task>> {
     let wanted: Vec<_> = tasks.iter().copied().filter(|task| is_wanted(task)).collect();
     if !wanted.is_empty() {
         return wanted;
     }
     match newest_kept(tasks) {
-        Some(newest) if !may_restart(newest, tasks) && !predates_rollback(service, newest) => {
+        Some(newest) if !may_restart(newest, tasks) && !is_rolled_back(service, newest) => {
             vec![newest]
         }
         _ => Vec::new(),
@@ -440,7 +440,7 @@ pub(super) fn holders<'a>(service: &Service, tasks: &[&'a Arc<Task>]) -> Vec<&'a
 /// the slot's last task would hold it again, and nothing would start.
 pub(super) fn awaits_rollback(service: &Service, tasks: &[&Arc<Task>]) -> bool {
     !tasks.iter().any(|task| is_wanted(task))
-        && newest_kept(tasks).is_some_and(|newest| predates_rollback(service, newest))
+        && newest_kept(tasks).is_some_and(|newest| is_rolled_back(service, newest))
 }
 
 /// The newest task that is not being removed.
@@ -448,13 +448,17 @@ fn newest_kept<'a>(tasks: &[&'a Arc<Task>]) -> Option<&'a Arc<Task>> {
     tasks.iter().copied().rfind(|task| task.desired_state < TaskState::Remove as i32)
 }
 
-/// Whether a rollback is in progress that has not created this task.
-fn predates_rollback(service: &Service, task: &Task) -> bool {
-    service.update_status.as_ref().is_some_and(|status| {
-        status.state() == UpdateState::RollbackStarted
-            && (task.spec_version != service.spec_version
-                || UnixMicros::created(task) < status.started_at.unwrap_or_default().into())
-    })
+/// Whether a rollback is in progress that undoes the spec of this ended task. A rollback of labels
+/// or replicas does not, and a completed task runs again only with other containers.
+fn is_rolled_back(service: &Service, task: &Task) -> bool {
+    let has_done_its_work = || {
+        state(task) == TaskState::Complete as i32
+            && service.spec.as_ref().is_some_and(|spec| has_same_containers(&spec.task, &task.spec))
+    };
+    let status = service.update_status.as_ref();
+    status.is_some_and(|status| status.state() == UpdateState::RollbackStarted)
+        && is_dirty(service, task, None)
+        && !has_done_its_work()
 }
 
 /// Splits tasks into those of the job's present run and the rest; all are present where the service

@@ -91,6 +91,24 @@ async fn a_rollback_to_a_spec_that_fails_too_is_paused() {
 }
 
 #[tokio::test]
+async fn a_rollback_of_a_label_does_not_run_an_ended_task_again() {
+    for (mut spec, end) in specs().into_iter().zip([TaskState::Complete, TaskState::Failed]) {
+        let restart = spec.task.as_mut().unwrap().restart.as_mut().unwrap();
+        restart.set_condition(RestartCondition::None);
+        let mut world = World::of(3).await;
+        world.images.insert("v1".into(), Image::Ends(seconds(1), end));
+        let migration = world.add_service("migration", spec).await;
+        world.pass(seconds(60)).await;
+        world.update_with_canary(migration, |spec| set_label(spec, "team", "shop")).await;
+        world.pass(seconds(60)).await;
+        roll_back(&world, migration).await;
+        world.pass(seconds(60)).await;
+        assert_eq!(world.tasks(migration).len(), 3, "{end:?}");
+        assert_eq!(world.update_state(migration), UpdateState::RollbackCompleted);
+    }
+}
+
+#[tokio::test]
 async fn a_new_spec_starts() {
     for spec in specs() {
         let (mut world, web) = running(spec).await;

@@ -48,7 +48,8 @@ fn check_with_workers(script: &str, workers: u32) {
     let Some((_dashboard, mut command)) = in_browser(script, daemon.socket()) else { return };
     let used = command.output().unwrap();
     print!("{}", String::from_utf8_lossy(&used.stdout));
-    assert!(used.status.success(), "{}", String::from_utf8_lossy(&used.stderr));
+    let error = String::from_utf8_lossy(&used.stderr);
+    assert!(used.status.success(), "{error}\nThe daemon's log:\n{}", daemon.log());
 }
 
 #[test]

@@ -51,8 +51,9 @@ async function frameRate(page) {
   return counter.evaluate(({ frames, start }) => (1000 * frames) / (performance.now() - start));
 }
 
-// The heartbeats of 1,000 workers alone can use up a debug build's share of a busy machine.
-skep('swarm', 'update', '--dispatcher-heartbeat=2m');
+// The heartbeats of 1,000 workers alone can use up a debug build's share of a busy machine. A measurement
+// keeps the default.
+if (!process.env.SKEP_TEST_REPLICAS) skep('swarm', 'update', '--dispatcher-heartbeat=2m');
 
 for (let index = 0; index < 4; index += 1) {
   skep(

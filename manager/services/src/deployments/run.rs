@@ -18,7 +18,11 @@ use super::{Deployer, apply::Writer, with_swarm};
 
 /// How often running deployments look at their services. It is cheaper than following each change
 /// of a task.
-const STEP_INTERVAL: Duration = Duration::from_millis(25);
+const STEP_INTERVAL_MIN: Duration = Duration::from_millis(25);
+/// The interval for deployments that have not changed for a while: a canary may hold for days.
+const STEP_INTERVAL_MAX: Duration = Duration::from_millis(500);
+/// In between, the interval is the time since the last change, divided by this.
+const STEP_INTERVAL_DIVISOR: u32 = 32;
 /// The loop rests this many times as long as its decisions took, so that a very large stack leaves
 /// time for its tasks.
 const REST_FACTOR: u32 = 4;
@@ -82,6 +86,7 @@ impl Deployer {
         mut watcher: Watcher,
         controllers: &mut Controllers,
     ) -> Result<std::convert::Infallible, Lagged> {
+        let mut changed_at = Instant::now();
         loop {
             let mut rest = Duration::ZERO;
             for (stack, mut controller) in std::mem::take(controllers) {
@@ -93,9 +98,12 @@ impl Deployer {
             let mut commit = if controllers.is_empty() {
                 Some(watcher.next().await?)
             } else {
-                timeout(STEP_INTERVAL, watcher.next()).await.ok().transpose()?
+                let interval = changed_at.elapsed() / STEP_INTERVAL_DIVISOR;
+                let interval = interval.clamp(STEP_INTERVAL_MIN, STEP_INTERVAL_MAX);
+                timeout(interval, watcher.next()).await.ok().transpose()?
             };
             while let Some(changes) = commit {
+                changed_at = Instant::now();
                 notice(&changes, controllers);
                 commit = watcher.try_next()?;
             }

@@ -40,6 +40,10 @@ const PARALLEL_MAX: usize = 64;
 /// How long after the end of the output the engine may take to know the exit code, and how often it
 /// is asked.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longer than the 5 s for which an engine waits until the command has started.
+const RESIZE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The delay before a size that did not reach the engine is sent again.
+const RESIZE_RETRY_DELAY: Duration = Duration::from_secs(1);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The engine always has keys that detach. Its default would hold back Ctrl-P, which shells need.
 const DETACH_KEYS: &str = "ctrl-@,ctrl-_,ctrl-@,ctrl-_";
@@ -257,14 +261,9 @@ impl<'c> Command<'c> {
             (signal(SignalKind::window_change())?, signal(SignalKind::terminate())?);
         let resizing = async {
             loop {
-                if let Some([rows, columns]) = terminal::size() {
-                    // It fails only when the command has ended.
-                    let _ = self
-                        .ask(ContainerCall {
-                            query: format!("h={rows}&w={columns}"),
-                            ..self.call(Operation::ResizeExec)
-                        })
-                        .await;
+                if !self.send_size().await {
+                    sleep(RESIZE_RETRY_DELAY).await;
+                    continue;
                 }
                 if resized.recv().await.is_none() {
                     return pending().await;
@@ -275,6 +274,14 @@ impl<'c> Command<'c> {
             never = resizing => never,
             _ = terminated.recv() => Ok(128 + SignalKind::terminate().as_raw_value() as u8),
         }
+    }
+
+    /// Tells the engine the size of the terminal. Returns false if that must be repeated.
+    async fn send_size(&self) -> bool {
+        let Some([rows, columns]) = terminal::size() else { return true };
+        let query = format!("h={rows}&w={columns}");
+        let call = ContainerCall { query, ..self.call(Operation::ResizeExec) };
+        matches!(tokio::time::timeout(RESIZE_TIMEOUT, self.ask(call)).await, Ok(Ok(_)))
     }
 
     async fn exit_code(&self) -> Result<u8, Status> {

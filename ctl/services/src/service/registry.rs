@@ -29,12 +29,15 @@ pub struct RegistryOptions {
 }
 
 impl RegistryOptions {
-    /// Writes the credentials for the container's image into its spec, if they are asked for.
+    /// Writes the credentials for the container's image into its spec, if they are asked for
+    /// and there are any.
     pub(crate) fn apply(&self, container: &mut ContainerSpec) -> Result<(), Failure> {
         if !self.with_registry_auth {
             return Ok(());
         }
-        container.pull_options = Some(Credentials::read()?.of_image(&container.image)?);
+        if let Some(options) = Credentials::read()?.of_image(&container.image)? {
+            container.pull_options = Some(options);
+        }
         Ok(())
     }
 

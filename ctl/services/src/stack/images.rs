@@ -82,8 +82,8 @@ pub fn add_credentials(objects: &mut Objects) -> Result<(), Failure> {
     for service in &mut objects.services {
         let task = service.spec.task.as_deref_mut();
         let Some(container) = task.and_then(container) else { continue };
-        if credentials.has_image(&container.image) {
-            container.pull_options = Some(credentials.of_image(&container.image)?);
+        if let Some(options) = credentials.of_image(&container.image)? {
+            container.pull_options = Some(options);
         }
     }
     Ok(())

@@ -26,11 +26,9 @@ const HELPER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The user name with which a helper marks its secret as an identity token.
 const TOKEN_USER: &str = "<token>";
 
-/// Why there are no credentials for a registry. No variant contains credentials.
+/// Why the credentials for a registry cannot be read. No variant contains credentials.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CredentialsError {
-    #[error("no credentials for {registry}; run 'docker login {registry}'")]
-    Missing { registry: String },
     #[error("invalid credentials for {registry}; run 'docker login {registry}' again")]
     Invalid { registry: String },
     #[error("{program}: cannot run it: {cause}")]
@@ -56,28 +54,27 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Reads Docker's `config.json`.
+    /// Reads Docker's `config.json`. A missing or empty file has no credentials.
     pub fn read() -> Result<Credentials, Failure> {
         let path = docker_config();
-        let text = input::text(&path)?;
-        let config = serde_json::from_str(&text)
+        let text = match input::text(&path) {
+            Err(Failure::Input { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
+                Zeroizing::default()
+            }
+            text => text?,
+        };
+        let config = serde_json::from_str(if text.trim().is_empty() { "{}" } else { &text })
             .map_err(|_| Failure::Invalid(format!("{}: invalid JSON", path.display())))?;
         Ok(Credentials { path, config, cache: Mutex::default() })
     }
 
-    /// Whether there are credentials for the registry of this image. They may be unreadable.
-    pub fn has_image(&self, image: &str) -> bool {
-        !matches!(self.auth(image), Ok(None))
-    }
-
-    /// Returns the credentials for the registry of this image, in the format that engines expect.
-    pub fn of_image(&self, image: &str) -> Result<PullOptions, Failure> {
-        let registry = registry(image);
-        let missing = || CredentialsError::Missing { registry: registry.to_owned() };
-        let auth = self.auth(image).and_then(|auth| auth.ok_or_else(missing));
+    /// Returns the credentials for the registry of this image, in the format that engines expect;
+    /// `None` without a login there.
+    pub fn of_image(&self, image: &str) -> Result<Option<PullOptions>, Failure> {
+        let auth = self.auth(image);
         let auth =
             auth.map_err(|why| Failure::Invalid(format!("{}: {why}", self.path.display())))?;
-        Ok(PullOptions { registry_auth: auth.to_string() })
+        Ok(auth.map(|auth| PullOptions { registry_auth: auth.to_string() }))
     }
 
     /// Returns the credentials for the registry of this image. Blocks while a helper runs.
@@ -100,14 +97,19 @@ fn registry(image: &str) -> &str {
     ImageReference::parse(image).map_or(DOCKER_HUB_LOGIN, |image| image.login())
 }
 
+/// A helper comes first, as in Docker's CLI: the file may have a password from before it was set up.
 fn auth(config: &Value, registry: &str) -> Auth {
-    if let Some(auth) = from_file(config, registry)? {
-        return Ok(Some(auth));
-    }
     let helper = config["credHelpers"].get(registry).or(config.get("credsStore"));
-    match helper.and_then(Value::as_str).filter(|helper| !helper.is_empty()) {
-        Some(helper) => from_helper(&format!("docker-credential-{helper}"), registry),
-        None => Ok(None),
+    let Some(helper) = helper.and_then(Value::as_str).filter(|helper| !helper.is_empty()) else {
+        return from_file(config, registry);
+    };
+    match from_helper(&format!("docker-credential-{helper}"), registry) {
+        Ok(None) => from_file(config, registry),
+        // The file may be a copy from a machine that has the helper.
+        Err(error @ CredentialsError::HelperNotStarted { .. }) => {
+            from_file(config, registry)?.ok_or(error).map(Some)
+        }
+        answer => answer,
     }
 }
 
@@ -204,20 +206,19 @@ mod tests {
                 "https://old.example.com/v1/": { "auth": BASE64_STANDARD.encode("bob:x") },
                 "broken.example.com": { "auth": "%%%" },
                 "kept.example.com": {},
+                "copied.example.com": { "auth": BASE64_STANDARD.encode("cy:x") },
             },
-            "credHelpers": { "kept.example.com": "not-installed" },
+            "credHelpers": { "kept.example.com": "not-installed", "copied.example.com": "not-installed" },
         });
         let saved = Credentials { path: "config.json".into(), config, cache: Mutex::default() };
-        let auth = saved.of_image("r.example.com/app").unwrap().registry_auth;
+        let auth = saved.of_image("r.example.com/app").unwrap().unwrap().registry_auth;
         let found: Value = serde_json::from_slice(&BASE64_URL_SAFE.decode(auth).unwrap()).unwrap();
         assert_eq!((&found["username"], &found["password"]), (&json!("ann"), &json!("s:cret")));
         assert_eq!(found["serveraddress"], "r.example.com");
-        assert!(saved.has_image("old.example.com/app") && !saved.has_image("nginx"));
+        let is_found = |image| saved.of_image(image).unwrap().is_some();
+        assert!(is_found("old.example.com/app") && is_found("copied.example.com/app"));
+        assert!(!is_found("nginx") && !is_found("other.example.com/app"));
         let refused = |image| saved.of_image(image).unwrap_err().to_string();
-        assert_eq!(
-            refused("other.example.com/app"),
-            "config.json: no credentials for other.example.com; run 'docker login other.example.com'"
-        );
         assert!(refused("broken.example.com/app").contains("invalid credentials"));
         assert!(refused("kept.example.com/app").contains("docker-credential-not-installed"));
     }

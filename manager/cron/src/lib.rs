@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+mod expression;
 mod policy;
 mod runs;
 mod schedule;

@@ -1,9 +1,6 @@
 //! The due times of a cron expression in a time zone, in seconds since 1970.
 
-use croner::{
-    Cron,
-    parser::{CronParser, Seconds, Year},
-};
+use croner::Cron;
 use jiff::{
     Timestamp,
     tz::{AmbiguousOffset, TimeZone},
@@ -11,13 +8,13 @@ use jiff::{
 use skep_input::{InvalidValue, duration::duration};
 use skep_objects::quote::shown;
 
+use crate::expression::{self, FORM};
+
 /// Longer than any expression that lists each value of each field.
 const EXPRESSION_CHARS_MAX: usize = 1000;
 
 /// A time from which each valid expression has a next one: the beginning of 2024.
 const ANY_TIME: i64 = 1_704_067_200;
-
-const FORM: &str = "write minute, hour, day of month, month and weekday, such as '0 3 * * *', or @daily or '@every 10m'";
 
 /// When a job is due.
 #[derive(Clone, Debug)]
@@ -59,7 +56,10 @@ impl Schedule {
             return Err(InvalidValue::new(FORM));
         }
         // Quotes stay in the value of a label that a Compose file has in a list.
-        let mut words: Vec<&str> = text.trim_matches(['"', '\'']).split_whitespace().collect();
+        let text = text.trim_matches(['"', '\'']);
+        // A space beside a comma would begin another field.
+        let text = text.split(',').map(str::trim).collect::<Vec<_>>().join(",");
+        let mut words: Vec<&str> = text.split_whitespace().collect();
         let named = words
             .first()
             .and_then(|word| word.strip_prefix("CRON_TZ=").or(word.strip_prefix("TZ=")));
@@ -75,13 +75,7 @@ impl Schedule {
         let times = match words[..] {
             [word, interval] if word.eq_ignore_ascii_case("@every") => every(interval)?,
             _ => {
-                let parser = CronParser::builder()
-                    .seconds(Seconds::Optional)
-                    .year(Year::Disallowed)
-                    .sloppy_ranges(true)
-                    .build();
-                let cron =
-                    Box::new(parser.parse(&expression).map_err(|_| InvalidValue::new(FORM))?);
+                let cron = Box::new(expression::parse(&words)?);
                 let hours = words.iter().rev().nth(3).copied().unwrap_or(&expression);
                 if ["*", "*/1", "0-23", "@hourly"].iter().any(|all| hours.eq_ignore_ascii_case(all))
                 {

@@ -9,7 +9,7 @@ use skep_proto::{
 
 use crate::{
     labels,
-    quote::bare,
+    quote::{bare, shown},
     service::starts_first,
     settings::{self, SETTINGS, ServiceSettings, Setting},
 };
@@ -50,6 +50,12 @@ fn unknown_labels(spec: &ServiceSpec) -> impl Iterator<Item = String> {
         })
     };
     keys.filter(is_ours).filter(|key| settings::find(key).is_none()).map(|key| {
+        if settings::find(key.trim()).is_some() {
+            return format!(
+                "label {} has no effect, because its name has a space; write NAME=VALUE without spaces",
+                shown(key)
+            );
+        }
         let typed: String =
             key.chars().take(COMPARED_CHARS_MAX).flat_map(char::to_lowercase).collect();
         let distances = SETTINGS

@@ -259,5 +259,12 @@ fn syntax_error(text: &str, file: &Arc<File>, error: &ScanError) -> Error {
             return at(line, "indented with a tab: YAML allows only spaces");
         }
     }
-    at(line, &format!("invalid YAML: {}", error.info()))
+    let value = text.lines().nth(line.saturating_sub(1)).and_then(|text| text.split_once(": "));
+    let advice = match value.and_then(|(_, value)| value.trim_start().chars().next()) {
+        Some(first @ ('*' | '@' | '%' | '`')) => {
+            format!("; put a text that begins with {first} in quotes")
+        }
+        _ => String::new(),
+    };
+    at(line, &format!("invalid YAML: {}{advice}", error.info()))
 }

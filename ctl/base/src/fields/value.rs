@@ -6,7 +6,21 @@ use super::error::FieldsError;
 
 /// Fields that an object has only when there is something to say: they are empty elsewhere, and no
 /// mistake.
-const SOMETIMES: &[&str] = &["Created", "CreatedAt", "ManagerStatus", "PreviousSpec", "UpdatedAt"];
+const SOMETIMES: &[&str] = &[
+    "Created",
+    "CreatedAt",
+    "GenericResources",
+    "JobIteration",
+    "JobStatus",
+    "ManagerStatus",
+    "NetworksAttachments",
+    "NodeID",
+    "PreviousSpec",
+    "ServiceStatus",
+    "Slot",
+    "UpdateStatus",
+    "UpdatedAt",
+];
 
 /// The value at `path`. Upper and lower case are alike; a part that is absent inside the object
 /// gives null, since what is empty is left out, but the first part must be known.

@@ -11,7 +11,10 @@ use skep_deployer::{
     payload::Payload,
     references::{Directory, by_name, names_used},
 };
-use skep_proto::swarmkit::{NetworkSpec, ServiceSpec, StoreSnapshot};
+use skep_proto::{
+    canary::step_message,
+    swarmkit::{NetworkSpec, Service, ServiceSpec, StoreSnapshot, update_status::UpdateState},
+};
 
 use crate::selector::{Kind, Selector};
 
@@ -83,11 +86,31 @@ impl Saved {
         })
     }
 
-    /// A service, with names in place of IDs.
+    /// A service, with names in place of IDs. It has its previous spec if the new one was not
+    /// accepted yet.
     pub fn service(&self, name: &str) -> Result<ServiceSpec, Failure> {
         let found = find(&self.objects.services, name)?;
-        Ok(by_name(found.spec.as_ref().unwrap_or(&ServiceSpec::default()), &self.directory))
+        let spec = stable_spec(found).or(found.spec.as_ref());
+        Ok(by_name(spec.unwrap_or(&ServiceSpec::default()), &self.directory))
     }
+
+    /// Says why a service is restored with its previous spec, if it is.
+    pub fn service_warning(&self, name: &str) -> Option<String> {
+        let found = find(&self.objects.services, name).ok()?;
+        stable_spec(found)?;
+        let update = if step_message(found).is_some() { "a canary" } else { "a failed" };
+        Some(format!(
+            "the backup was made during {update} update of service {}; it gets the spec from before that update",
+            one_line(found.name())
+        ))
+    }
+}
+
+/// The previous spec of a service whose update has canaries or has failed. The new spec must not
+/// reach all tasks by a restore.
+fn stable_spec(service: &Service) -> Option<&ServiceSpec> {
+    let is_paused = service.update_status.as_ref()?.state() == UpdateState::Paused;
+    service.previous_spec.as_ref().filter(|_| is_paused || step_message(service).is_some())
 }
 
 fn find<'a, S: Stored>(objects: &'a [S], name: &str) -> Result<&'a S, Failure> {

@@ -54,6 +54,9 @@ pub async fn restore(
             }
             Kind::Service => {
                 let spec = saved.service(&selector.name)?;
+                if let Some(warning) = saved.service_warning(&selector.name) {
+                    eprintln!("Warning: {warning}");
+                }
                 if options.dry_run {
                     session.output.line(format!("{selector}:"))?;
                     show_service(session, spec, &live).await?;

@@ -107,6 +107,9 @@ fn values(answer: &Value) -> Result<Vec<f64>, QueryError> {
     if let Some(error) = answer["error"].as_str() {
         return Err(QueryError::Failed(format!("Prometheus refused it: {}", bare(error))));
     }
+    if let Some(why) = incompleteness(answer) {
+        return Err(QueryError::Failed(format!("the answer is incomplete: {}", bare(why))));
+    }
     // A sample is its time, and its value as a string.
     let value = |sample: &Value| sample[1].as_str()?.parse().ok();
     let result = &answer["data"]["result"];
@@ -118,6 +121,16 @@ fn values(answer: &Value) -> Result<Vec<f64>, QueryError> {
         _ => None,
     };
     values.ok_or_else(|| failed("the result is neither a number nor an instant vector"))
+}
+
+/// Why an answer may lack series, such as a remote store that did not respond. Remarks on the query
+/// itself are also sent as warnings, and do not count.
+fn incompleteness(answer: &Value) -> Option<&str> {
+    let mut warnings =
+        answer["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let is_partial = answer["isPartial"].as_bool() == Some(true);
+    let warning = warnings.find(|warning| !warning.starts_with("PromQL "));
+    warning.or(is_partial.then_some("the server marks it as partial"))
 }
 
 #[cfg(test)]
@@ -143,6 +156,20 @@ mod tests {
             values(&json!({ "error": "parse error" })),
             Err(failed("Prometheus refused it: parse error"))
         );
+    }
+
+    #[test]
+    fn a_partial_answer_has_no_values() {
+        let with = |key: &str, value: Value| {
+            values(&json!({ "data": { "resultType": "scalar", "result": [1, "0"] }, key: value }))
+        };
+        assert_eq!(
+            with("warnings", json!(["store 2 is down"])),
+            Err(failed("the answer is incomplete: store 2 is down"))
+        );
+        assert!(with("isPartial", json!(true)).is_err());
+        assert_eq!(with("isPartial", json!(false)), Ok(vec![0.0]));
+        assert_eq!(with("warnings", json!(["PromQL info: not a counter"])), Ok(vec![0.0]));
     }
 
     #[test]

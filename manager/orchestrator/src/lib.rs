@@ -13,6 +13,7 @@ mod blocked;
 pub mod canary;
 mod change;
 mod dirty;
+mod holders;
 mod job_progress;
 mod job_run;
 mod leaving;
@@ -31,6 +32,7 @@ pub mod revisions;
 mod run;
 mod slot;
 pub mod sticky;
+mod successor;
 pub mod task;
 mod unix_micros;
 mod update;
@@ -49,14 +51,11 @@ pub use self::{
         rebalance_on_return,
     },
     nodes::is_eligible,
-    predict::{PredictedSlot, SlotChange, empty_slot_reason, predict},
+    predict::{PredictedSlot, Restart, SlotChange, empty_slot_reason, predict, restart_of},
     records::{record_new_spec, remove_obsolete_records},
     restart::NoRestartReason,
     slot::is_current_run,
-    update::{
-        config::is_under_way as is_being_updated,
-        supervisor::{MetricQuery, QueryError, supervise_updates},
-    },
+    update::supervisor::{MetricQuery, QueryError, supervise_updates},
 };
 
 /// Orchestrates services while this manager leads. Never returns; safe to drop: the next leader

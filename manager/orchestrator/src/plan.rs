@@ -20,12 +20,13 @@ use skep_store::{By, Tables};
 
 use super::{
     canary::{self, CanaryUpdate},
+    holders::holders,
     job_progress::JobProgress,
     nodes::{Eligibility, eligibility, is_unavailable, job_eligibility},
     reconcile_state::{ReconcileState, TrackedService, Wake},
     replicated::{Occupied, scale},
     restart::node_of,
-    slot::{holders, replicas, split_by_run},
+    slot::{is_unstarted_job_task, replicas, split_by_run},
     sticky::is_waiting,
     task::{Slot, SlotId, sort_by_age},
     unix_micros::UnixMicros,
@@ -310,5 +311,5 @@ fn wanted(tasks: &[&Arc<Task>]) -> usize {
 fn needs_reconcile(tables: &Tables, task: &Task) -> bool {
     let displaced = || !task.node_id.is_empty() && is_unavailable(node_of(task, tables));
     let waits = task.desired_state <= TaskState::Ready as i32;
-    is_wanted(task) && (waits || has_failed(task) || displaced())
+    is_wanted(task) && (waits || has_failed(task) || displaced() || is_unstarted_job_task(task))
 }

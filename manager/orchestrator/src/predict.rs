@@ -1,25 +1,27 @@
 //! What would happen to a service's tasks with another spec. Applies the orchestrator's rules
 //! without writing anything.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 
 use skep_objects::{
     cron::{as_job, is_scheduled},
-    task::{has_ended, is_wanted},
+    task::{ended_by_itself, has_ended, is_wanted, state},
 };
 use skep_proto::{
     ids::ServiceId,
-    swarmkit::{Node, Service, Task, service_spec::Mode},
+    swarmkit::{Node, Service, Task, TaskState, service_spec::Mode},
 };
 use skep_store::{By, Tables};
 
 use super::{
-    dirty::is_dirty,
+    dirty::{has_same_containers, is_dirty},
+    holders::last_task,
     nodes::{Eligibility, eligibility, job_eligibility},
     replicated::{Occupied, scale},
-    restart::{NoRestartReason, no_restart_reason, node_of},
+    restart::{NoRestartReason, delay_after, no_restart_reason, node_of},
     slot::split_by_run,
     task::{Slot, SlotId, slot_of, sort_by_age, tasks_at},
+    unix_micros::UnixMicros,
 };
 
 /// What would happen to a slot.
@@ -84,12 +86,37 @@ pub fn empty_slot_reason(tables: &Tables, task: &Task) -> Option<NoRestartReason
     let service = &as_job(tables.get_text::<Service>(&task.service_id)?);
     let at = SlotId { service: service.id.parse().ok()?, slot: slot_of(service, task)? };
     let (tasks, _) = split_by_run(service, tasks_at(tables, at));
-    let is_last = tasks.last().is_some_and(|last| last.id == task.id);
+    let is_last = last_task(&tasks).is_some_and(|last| last.id == task.id);
     if is_last && !tasks.iter().any(|task| is_wanted(task)) {
         no_restart_reason(task, &tasks)
     } else {
         None
     }
+}
+
+/// The restart that a task stands for.
+#[derive(Clone, Debug)]
+pub struct Restart<'t> {
+    /// The task before it in its slot, which has ended by itself.
+    pub failed: &'t Task,
+    /// The end of the restart delay.
+    pub due_at: SystemTime,
+}
+
+/// The restart that a task stands for, until it runs; `None` if it is the first task of its spec.
+pub fn restart_of<'t>(tables: &'t Tables, task: &Task) -> Option<Restart<'t>> {
+    if !is_wanted(task) || state(task) >= TaskState::Running as i32 {
+        return None;
+    }
+    let service = &as_job(tables.get_text::<Service>(&task.service_id)?);
+    let at = SlotId { service: service.id.parse().ok()?, slot: slot_of(service, task)? };
+    let (tasks, _) = split_by_run(service, tasks_at(tables, at));
+    let failed = tasks.into_iter().rfind(|other| other.id != task.id)?;
+    if !ended_by_itself(failed) || !has_same_containers(&failed.spec, &task.spec) {
+        return None;
+    }
+    let due_at = UnixMicros::created(task).after(delay_after(failed, task, tables));
+    Some(Restart { failed, due_at: due_at.into() })
 }
 
 fn predicted(change: SlotChange, slot: Slot, task: Option<&Arc<Task>>) -> PredictedSlot {

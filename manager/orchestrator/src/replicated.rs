@@ -14,7 +14,7 @@ use skep_store::Tables;
 
 use super::{
     canary::{CanaryUpdate, slots::is_canary},
-    slot::holders,
+    holders::holders,
     task::Slot,
 };
 

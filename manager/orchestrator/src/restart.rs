@@ -10,7 +10,10 @@ use skep_objects::task::{ended_by_itself, has_ended, is_of_job, is_on_worker, is
 use skep_proto::{
     leaving::is_leaving,
     sticky::pinned_node,
-    swarmkit::{Node, RestartPolicy, Service, Task, TaskState, restart_policy::RestartCondition},
+    swarmkit::{
+        Node, RestartPolicy, Service, Task, TaskState, restart_policy::RestartCondition,
+        task_spec::Runtime,
+    },
 };
 use skep_store::Tables;
 
@@ -28,6 +31,8 @@ const DELAY_DEFAULT: Duration = Duration::from_secs(5);
 /// How long a replacement waits for its predecessor to stop, before the worker is considered hung
 /// (SwarmKit's limit).
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time for a worker to kill a task after its stop grace period, and to report that.
+const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// When a replacement may start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,14 +134,19 @@ fn follow(restarts: &mut Restarts, before: &Task, created: UnixMicros) {
 }
 
 /// Writes into a new task how often its slot was restarted, where that is limited. `tasks` are
-/// those before it.
+/// those before it. The count begins again after another spec, and when the slot gets a new start.
 pub(super) fn count_restarts(new: &mut Task, tasks: &[&Arc<Task>], now: UnixMicros) {
     let before = tasks.iter().rev().find(|task| is_of_same_spec(task, new));
     if let Some(before) = before
         && attempts_max(new).is_some()
     {
-        let mut restarts = restarts(before, tasks);
-        follow(&mut restarts, before, now);
+        let is_restart =
+            tasks.last().is_some_and(|last| last.id == before.id) && may_restart(before, tasks);
+        let mut restarts = Restarts::default();
+        if is_restart {
+            restarts = self::restarts(before, tasks);
+            follow(&mut restarts, before, now);
+        }
         restarts.tell(new);
     }
 }
@@ -212,11 +222,24 @@ pub(super) fn start(
     let told = others.iter().filter(|old| stopping(old)).map(|old| updated_at(old)).max();
     let told = told.map_or(created, |told| told.max(created));
     let since = if told > now.after(STOP_TIMEOUT) { started } else { told.max(started) };
-    let limit = since.after(STOP_TIMEOUT);
-    if limit > now && others.iter().any(stopping) { Start::AfterStop(limit) } else { Start::Now }
+    let timeout = others.iter().filter(|old| stopping(old)).map(|old| stop_timeout(old)).max();
+    match timeout.map(|timeout| since.after(timeout)) {
+        Some(limit) if limit > now => Start::AfterStop(limit),
+        _ => Start::Now,
+    }
 }
 
-fn delay_after(old: &Task, new: &Task, tables: &Tables) -> Duration {
+/// How long a task may take to stop. Until then it may still use its ports and volumes.
+fn stop_timeout(task: &Task) -> Duration {
+    let grace_period = match task.spec.as_ref().and_then(|spec| spec.runtime.as_ref()) {
+        Some(Runtime::Container(container)) => container.stop_grace_period,
+        _ => None,
+    };
+    STOP_TIMEOUT.max(grace_period.map_or(Duration::ZERO, span).saturating_add(KILL_TIMEOUT))
+}
+
+/// How long `new` waits after its predecessor `old`.
+pub(super) fn delay_after(old: &Task, new: &Task, tables: &Tables) -> Duration {
     let node = node_of(old, tables);
     let of_same_spec = old.spec_version == new.spec_version;
     let drained = node.is_some_and(is_drained);

@@ -120,7 +120,7 @@ fn current(
 fn has_worked(tables: &Tables, service: &Service, now: UnixMicros) -> bool {
     let plan = UpdatePlan::of(service);
     match config::state(service) {
-        _ if config::is_under_way(service) => return false,
+        _ if skep_objects::service::is_being_updated(service) => return false,
         UpdateState::Completed | UpdateState::RollbackCompleted
             if plan.action != FailureAction::Continue =>
         {

@@ -9,21 +9,26 @@ use skep_objects::{
     cluster,
     service::is_job,
     sticky::is_sticky_slot,
-    task::{ended_by_itself, has_ended, has_failed, id, is_of_job, is_on_worker, is_wanted, state},
+    successor::predecessor,
+    task::{
+        ended_by_itself, has_ended, has_failed, id, is_alive, is_of_job, is_on_worker, is_wanted,
+        state,
+    },
     task_source::TaskSource,
 };
 use skep_proto::{
     ids::TaskId,
     moves::TaskMove,
     prost_types::Timestamp,
-    swarmkit::{Service, Task, TaskState, service_spec::Mode, update_status::UpdateState},
+    swarmkit::{Service, Task, TaskState, service_spec::Mode},
 };
 use skep_resources::job_schedule::is_idle;
 use skep_store::Tables;
 
 use super::{
     change::Change,
-    dirty::{differs_from, has_same_containers, is_dirty},
+    dirty::differs_from,
+    holders::{awaits_rollback, has_no_attempt_left, holders},
     job_run::retired_state,
     leaving,
     nodes::{Eligibility, eligibility_for, is_unavailable, job_eligibility, waits_until},
@@ -160,7 +165,7 @@ impl<'a> SlotState<'a> {
             self.replace_failed(&failed, &kept, eligibility, started, rng, &mut decision);
         for task in &kept {
             if task.desired_state == TaskState::Preparing as i32 {
-                self.take_over(task, &kept, &mut decision)
+                self.take_over(task, &kept, started, &mut decision)
             } else {
                 self.start_when_due(task, started, &mut decision)
             }
@@ -172,10 +177,12 @@ impl<'a> SlotState<'a> {
         decision.in_progress |= kept.len() + usize::from(replaced) > 1;
         decision.vacant = !self.is_global() && self.is_vacant();
         decision.stale = decision.changes.is_empty()
+            && !replaced
             && !is_job(self.service)
             && !is_paused(self.service)
             && eligibility == Eligibility::Eligible
-            && matches!(&kept[..], [one] if self.is_dirty(one));
+            && matches!(&kept[..], [one] if self.is_dirty(one))
+            && !has_no_attempt_left(self.service, &self.tasks);
         decision
     }
 
@@ -183,13 +190,15 @@ impl<'a> SlotState<'a> {
     pub(super) fn replace(&self, start_first: bool, rng: &mut dyn RngCore) -> Replacement {
         let mut decision = Decision { in_progress: true, ..Decision::default() };
         let holders = self.holders();
-        let newest_clean = || holders.iter().rev().find(|t| is_wanted(t) && !self.is_dirty(t));
+        let newest_clean = || holders.iter().rev().find(|t| is_alive(t) && !self.is_dirty(t));
         let is_updatable = !holders.is_empty() || awaits_rollback(self.service, &self.tasks);
         if !is_updatable || self.eligibility() != Eligibility::Eligible {
             return Replacement::default();
         }
         if let Some(clean) = newest_clean() {
-            if !start_first || state(clean) == TaskState::Running as i32 {
+            let waits = clean.desired_state == TaskState::Preparing as i32
+                || start_first && state(clean) != TaskState::Running as i32;
+            if !waits {
                 for task in holders.iter().filter(|t| is_wanted(t) && t.id != clean.id) {
                     decision.desire(task, TaskState::Shutdown);
                 }
@@ -204,8 +213,13 @@ impl<'a> SlotState<'a> {
             return Replacement { decision, task: Some(task) };
         }
         let wanted = self.wanted();
-        for task in &wanted {
+        let serving = self.task_to_keep(&wanted);
+        for task in wanted.iter().filter(|task| serving.is_none_or(|kept| kept.id != task.id)) {
             decision.desire(task, TaskState::Shutdown);
+        }
+        if let Some(old) = serving {
+            let task = self.create_successor(old, rng, &mut decision);
+            return Replacement { decision, task: Some(task) };
         }
         // The new task waits only for an old one that is on a reachable node.
         let running = |task: &&Arc<Task>| {
@@ -269,7 +283,7 @@ impl<'a> SlotState<'a> {
         }
         let now = UnixMicros::from(self.now);
         // It failed during its restart delay. Its replacement must not start any sooner.
-        if newest.desired_state == TaskState::Ready as i32
+        if (newest.desired_state == TaskState::Ready as i32 || predecessor(newest).is_some())
             && let Start::At(due) = start(newest, &self.others(newest), self.tables, now, started)
         {
             decision.again(due);
@@ -283,6 +297,11 @@ impl<'a> SlotState<'a> {
             self.is_global() && eligibility == Eligibility::KeepsTask && !is_job(self.service);
         if covered || paused || !may_restart(newest, &self.tasks) {
             return false;
+        }
+        if let Some(old) = healthy.last().filter(|_| !UpdatePlan::of(self.service).start_first) {
+            let task = self.create_successor(old, rng, decision);
+            decision.moved = id(&task).filter(|_| !ended_by_itself(newest));
+            return true;
         }
         let mut task = self.new_task(rng);
         task.desired_state = TaskState::Ready.into();
@@ -381,14 +400,17 @@ impl<'a> SlotState<'a> {
         matches!(self.at.slot, Slot::Node(_))
     }
 
-    /// Whether the task needs a replacement: it failed, or the node that it runs on keeps no tasks.
-    fn is_failed(&self, task: &Task) -> bool {
+    /// Whether the task needs a replacement: it failed, the node that it runs on keeps no tasks, or
+    /// its job has got another spec before it could start.
+    pub(super) fn is_failed(&self, task: &Task) -> bool {
         let displaced = || {
             !task.node_id.is_empty()
                 && is_unavailable(node_of(task, self.tables))
                 && self.waits_for_node(task).is_none()
         };
-        has_failed(task) || (!is_completed(task) && displaced())
+        has_failed(task)
+            || (!is_completed(task) && displaced())
+            || (is_unstarted_job_task(task) && self.is_dirty(task))
     }
 
     /// Until when the service waits for the task's node, which is down.
@@ -397,13 +419,13 @@ impl<'a> SlotState<'a> {
         until.filter(|until| *until > self.now.into())
     }
 
-    fn is_lost(&self, task: &Task) -> bool {
+    pub(super) fn is_lost(&self, task: &Task) -> bool {
         super::nodes::is_lost(node_of(task, self.tables))
     }
 
     /// The other tasks of the slot. They count as earlier ones, whatever the clocks of their
     /// creators said.
-    fn others(&self, task: &Task) -> Vec<&'a Arc<Task>> {
+    pub(super) fn others(&self, task: &Task) -> Vec<&'a Arc<Task>> {
         // Tasks of earlier runs of a job matter only until they have stopped.
         let earlier_runs = self.outdated.iter().filter(|other| !is_wanted(other));
         earlier_runs.chain(&self.tasks).copied().filter(|other| other.id != task.id).collect()
@@ -419,46 +441,6 @@ impl Decision {
     pub(super) fn again(&mut self, at: UnixMicros) {
         self.recheck_at = Some(self.recheck_at.map_or(at, |other| other.min(at)));
     }
-}
-
-/// The tasks that hold a slot: the wanted ones. If there is none, the newest task holds it if the
-/// restart policy forbids a replacement. A rollback of its spec gives the slot a new task.
-pub(super) fn holders<'a>(service: &Service, tasks: &[&'a Arc<Task>]) -> Vec<&'a Arc<Task>> {
-    let wanted: Vec<_> = tasks.iter().copied().filter(|task| is_wanted(task)).collect();
-    if !wanted.is_empty() {
-        return wanted;
-    }
-    match newest_kept(tasks) {
-        Some(newest) if !may_restart(newest, tasks) && !is_rolled_back(service, newest) => {
-            vec![newest]
-        }
-        _ => Vec::new(),
-    }
-}
-
-/// Whether the slot is vacant and a rollback must give it a task before it completes. Afterwards
-/// the slot's last task would hold it again, and nothing would start.
-pub(super) fn awaits_rollback(service: &Service, tasks: &[&Arc<Task>]) -> bool {
-    !tasks.iter().any(|task| is_wanted(task))
-        && newest_kept(tasks).is_some_and(|newest| is_rolled_back(service, newest))
-}
-
-/// The newest task that is not being removed.
-fn newest_kept<'a>(tasks: &[&'a Arc<Task>]) -> Option<&'a Arc<Task>> {
-    tasks.iter().copied().rfind(|task| task.desired_state < TaskState::Remove as i32)
-}
-
-/// Whether a rollback is in progress that undoes the spec of this ended task. A rollback of labels
-/// or replicas does not, and a completed task runs again only with other containers.
-fn is_rolled_back(service: &Service, task: &Task) -> bool {
-    let has_done_its_work = || {
-        state(task) == TaskState::Complete as i32
-            && service.spec.as_ref().is_some_and(|spec| has_same_containers(&spec.task, &task.spec))
-    };
-    let status = service.update_status.as_ref();
-    status.is_some_and(|status| status.state() == UpdateState::RollbackStarted)
-        && is_dirty(service, task, None)
-        && !has_done_its_work()
 }
 
 /// Splits tasks into those of the job's present run and the rest; all are present where the service
@@ -480,6 +462,13 @@ pub fn is_current_run(service: &Service, task: &Task) -> bool {
 /// The desired state of the service's tasks.
 fn goal(service: &Service) -> TaskState {
     if is_job(service) { TaskState::Complete } else { TaskState::Running }
+}
+
+/// Whether the task belongs to a job, and no worker can have started it.
+pub(super) fn is_unstarted_job_task(task: &Task) -> bool {
+    is_of_job(task)
+        && (state(task) <= TaskState::Pending as i32
+            || task.desired_state == TaskState::Ready as i32)
 }
 
 fn is_completed(task: &Task) -> bool {

@@ -1,8 +1,8 @@
 //! The scheduler assigns a node to every PENDING task, or records why the task has to wait.
 //!
 //! `state` follows the store and tracks free resources, `place` decides, and `decision` writes. The
-//! rules for a single node are in `filter`, the choice among nodes in `spread`. Decisions are pure;
-//! only [`run`] uses the store.
+//! rules for a single node are in `filter`, the choice among nodes in `spread`, and the room that
+//! an update's new task shares with the old one in `sharing`. Decisions are pure; only [`run`] uses the store.
 //!
 //! A decision updates the state at once, so the next pass does not wait for the write of the last
 //! one. The transaction checks again that the task is pending and the node unchanged.
@@ -21,6 +21,7 @@ pub mod placement;
 mod predecessor;
 pub mod rebalance;
 mod requirements;
+mod sharing;
 mod spread;
 mod state;
 mod task_group;
@@ -40,7 +41,7 @@ pub use decision::{Decision, NODE_UNKNOWN};
 pub use explain::{excluded_by_constraints, explain_placement};
 pub use nodes::NodeIndex;
 pub use place::STATUS_TEXT_INTERVAL;
-pub use predecessor::{STOP_FIRST, waits_for_predecessor};
+pub use predecessor::{STOP_FIRST, waits_for_predecessor, without_tasks};
 pub use requirements::{GroupKey, GroupSpec};
 pub use state::SchedulerState;
 

@@ -83,6 +83,39 @@ impl NodeInfo {
         self.free_generic.take(&usage.claimed);
     }
 
+    /// Frees a task's resources. Generic resources cannot simply be added back, because the node
+    /// may report others by now, so they are recomputed from the remaining tasks.
+    pub(crate) fn release<'a>(
+        &mut self,
+        task: &TaskId,
+        usage: &TaskUsage,
+        usages: impl Fn(&TaskId) -> Option<&'a TaskUsage>,
+    ) {
+        if !self.tasks.remove(task) {
+            return;
+        }
+        self.free_nano_cpus =
+            self.free_nano_cpus.saturating_add(usage.spec.requirements.reservation.nano_cpus);
+        self.free_memory_bytes =
+            self.free_memory_bytes.saturating_add(usage.spec.requirements.reservation.memory_bytes);
+        if !usage.claimed.is_empty() {
+            self.free_generic =
+                reported(&self.object).map(|r| GenericPool::of(&r.generic)).unwrap_or_default();
+            for other in self.tasks.iter().filter_map(usages) {
+                self.free_generic.take(&other.claimed);
+            }
+        }
+        for port in &usage.spec.requirements.ports {
+            if let Some(count) = self.ports.get_mut(port) {
+                *count -= 1;
+                if *count == 0 {
+                    self.ports.remove(port);
+                }
+            }
+        }
+        self.active -= u32::from(usage.active);
+    }
+
     /// The ID.
     pub fn id(&self) -> NodeId {
         self.id
@@ -263,8 +296,7 @@ impl Nodes {
         info.active += u32::from(usage.active);
     }
 
-    /// Frees a task's resources. Generic resources cannot simply be added back, because the node
-    /// may report others by now, so they are recomputed from the remaining tasks.
+    /// Frees a task's resources.
     pub fn release<'a>(
         &mut self,
         index: NodeIndex,
@@ -275,29 +307,7 @@ impl Nodes {
         let Some(info) = self.slots.get_mut(index as usize).and_then(Option::as_mut) else {
             return;
         };
-        if !info.tasks.remove(task) {
-            return;
-        }
-        info.free_nano_cpus =
-            info.free_nano_cpus.saturating_add(usage.spec.requirements.reservation.nano_cpus);
-        info.free_memory_bytes =
-            info.free_memory_bytes.saturating_add(usage.spec.requirements.reservation.memory_bytes);
-        if !usage.claimed.is_empty() {
-            info.free_generic =
-                reported(&info.object).map(|r| GenericPool::of(&r.generic)).unwrap_or_default();
-            for other in info.tasks.iter().filter_map(usages) {
-                info.free_generic.take(&other.claimed);
-            }
-        }
-        for port in &usage.spec.requirements.ports {
-            if let Some(count) = info.ports.get_mut(port) {
-                *count -= 1;
-                if *count == 0 {
-                    info.ports.remove(port);
-                }
-            }
-        }
-        info.active -= u32::from(usage.active);
+        info.release(task, usage, usages);
     }
 
     /// Updates the number of wanted tasks.

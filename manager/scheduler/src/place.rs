@@ -21,6 +21,7 @@ use super::{
     filter::{FilterVerdict, first_failure, static_failure},
     nodes::{NodeIndex, Nodes, TaskUsage},
     requirements::{GroupKey, GroupSpec},
+    sharing::{SharedRoom, active_node},
     spread::{Rank, Tree, TreeBuilder},
     state::{Assignment, SchedulerState, ServiceCounts, TrackedTask},
     task_group::TaskGroup,
@@ -75,41 +76,62 @@ impl SchedulerState {
                 self.status_due.insert(*key);
             }
         }
+        if !self.predecessors.is_empty() {
+            helped.extend(self.waiting.iter().filter(|key| self.has_new_shared_room(**key)));
+        }
         self.changed_nodes.clear();
         for key in helped {
-            self.waiting.remove(&key);
-            self.ready.push_back(key);
+            if self.waiting.remove(&key) {
+                self.ready.push_back(key);
+            }
         }
     }
 
     /// Assigns tasks of a group until its turn is over, no task is left, or no node fits. Those
     /// with a planned node come first.
     fn place(&mut self, key: GroupKey, max: usize, now: SystemTime, out: &mut Vec<Decision>) {
-        let Some(group) = self.groups.get_mut(&key) else { return };
-        if group.queue.is_empty() {
+        let Some(group) = self.groups.get(&key).filter(|group| !group.queue.is_empty()) else {
             return;
-        }
+        };
         let spec = group.spec.clone();
+        let replaced = self.replaced_counts(spec.service);
+        let predecessors = spec.service.and_then(|service| self.predecessors.get(&service));
+        let Some(group) = self.groups.get_mut(&key) else { return };
         let counts = spec.service.and_then(|service| self.services.remove(&service));
         let mut placement = Placement {
             nodes: &mut self.nodes,
             tasks: &mut self.tasks,
             changed_nodes: (!self.waiting.is_empty()).then_some(&mut self.changed_nodes),
             counts: counts.unwrap_or_default(),
+            replaced,
             room: max,
             out,
         };
         placement.place_planned(group);
         let failing = self.failures.any(key);
         let failures = |index| if failing { self.failures.count(key, index, now) } else { 0 };
-        let mut tree = rank_nodes(group, placement.nodes, &placement.counts, failures);
+        let mut tree = placement.rank_nodes(group, failures);
+        let mut unplaced = Vec::new();
         while placement.room > 0
-            && let Some(best) = tree.best()
-            && let Some((_, task)) = group.queue.pop_first()
+            && (tree.best().is_some() || predecessors.is_some())
+            && let Some(queued @ (_, task)) = group.queue.pop_first()
         {
-            tree.placed(placement.assign(group, best.index(), task));
+            let old = predecessors.and_then(|predecessors| predecessors.get(&task));
+            let shared = old.and_then(|old| placement.needed_room(group, old)).filter(|room| {
+                let of_service = placement.spread_count(room.index);
+                let rank = Rank::new(failures(room.index), of_service, 0, 0);
+                tree.best().is_none_or(|best| rank <= best)
+            });
+            if let Some(room) = shared {
+                placement.assign(group, room.index, task, Some(room.offer(&spec)));
+            } else if let Some(best) = tree.best() {
+                tree.placed(placement.assign(group, best.index(), task, None));
+            } else {
+                unplaced.push(queued);
+            }
         }
-        let stuck = tree.best().is_none();
+        group.queue.extend(unplaced);
+        let stuck = tree.best().is_none() && (placement.room > 0 || predecessors.is_none());
         let counts = placement.counts;
         if let Some(service) = spec.service
             && !counts.is_empty()
@@ -165,6 +187,7 @@ impl SchedulerState {
     /// Asks the nodes of preassigned tasks.
     fn confirm_preassigned(&mut self, out: &mut Vec<Decision>) {
         for task in std::mem::take(&mut self.due) {
+            let shared = self.tasks.get(&task).and_then(|own| self.shared_room(own.spec(), &task));
             let Some(TrackedTask::Preassigned { spec, node, is_pinned, status_text }) =
                 self.tasks.get_mut(&task)
             else {
@@ -187,8 +210,15 @@ impl SchedulerState {
             let (spec, node_id, is_pinned) = (spec.clone(), *node, *is_pinned);
             let counts = spec.service.and_then(|service| self.services.get(&service));
             let of_service = counts.and_then(|c| c.get(&index)).copied().unwrap_or(0);
-            let static_failure = static_failure(&spec.requirements, info);
-            match first_failure(&spec.requirements, info, of_service, static_failure) {
+            let shared = shared.filter(|room| room.index == index);
+            let verdict = match &shared {
+                Some(room) => room.verdict(&spec, of_service),
+                None => {
+                    let static_failure = static_failure(&spec.requirements, info);
+                    first_failure(&spec.requirements, info, of_service, static_failure)
+                }
+            };
+            match verdict {
                 Some(filter) if is_pinned => wait(format!(
                     "waiting for node {}, which has its data ({})",
                     hostname(info.object()),
@@ -196,7 +226,10 @@ impl SchedulerState {
                 )),
                 Some(filter) => wait(filter.status_text(1)),
                 None => {
-                    let claimed = info.offer(&spec.requirements.reservation);
+                    let claimed = match shared {
+                        Some(room) => room.offer(&spec),
+                        None => info.offer(&spec.requirements.reservation),
+                    };
                     let version = version_of(info.object());
                     out.push(assign(task, node_id, version, &claimed, !is_pinned));
                     if let Some(tasks) = self.preassigned.get_mut(&node_id) {
@@ -221,6 +254,8 @@ struct Placement<'a> {
     changed_nodes: Option<&'a mut HashSet<NodeIndex>>,
     /// Tasks of the group's service on each node.
     counts: ServiceCounts,
+    /// Of these, the tasks that have a successor.
+    replaced: ServiceCounts,
     /// The number of tasks that this turn may still place.
     room: usize,
     out: &'a mut Vec<Decision>,
@@ -235,19 +270,59 @@ impl Placement<'_> {
         {
             let Some(index) = self.nodes.index_of(&node) else { continue };
             let Some(info) = self.nodes.get(index) else { continue };
-            let of_service = self.counts.get(&index).copied().unwrap_or(0);
+            let of_service = count(&self.counts, index);
             if group.check_node(index, info, of_service).is_none() && group.queue.remove(&queued) {
-                self.assign(group, index, queued.1);
+                self.assign(group, index, queued.1, None);
             }
         }
     }
 
-    /// Assigns a task to a suitable node. Returns whether the node can take another one.
-    fn assign(&mut self, group: &mut TaskGroup, index: NodeIndex, task: TaskId) -> bool {
+    /// The tasks of the service that stay on the node.
+    fn spread_count(&self, index: NodeIndex) -> u32 {
+        count(&self.counts, index).saturating_sub(count(&self.replaced, index))
+    }
+
+    /// The room of the task `old`, if its node suits its successor only without it.
+    fn needed_room(&self, group: &mut TaskGroup, old: &TaskId) -> Option<SharedRoom> {
+        let index = active_node(self.tasks, old)?;
+        let of_service = count(&self.counts, index);
+        group.check_node(index, self.nodes.get(index)?, of_service)?;
+        let room = SharedRoom::of(self.nodes, self.tasks, old)?;
+        room.verdict(&group.spec, of_service).is_none().then_some(room)
+    }
+
+    /// Evaluates every node and ranks the suitable ones.
+    fn rank_nodes(&self, group: &mut TaskGroup, failures: impl Fn(NodeIndex) -> u32) -> Tree {
+        group.forget_verdicts();
+        let spec: Arc<GroupSpec> = group.spec.clone();
+        let mut tree = TreeBuilder::default();
+        for (index, node) in self.nodes.iter() {
+            let (of_service, replaced) = (count(&self.counts, index), count(&self.replaced, index));
+            let verdict: FilterVerdict = group.check_node(index, node, of_service);
+            let staying = of_service.saturating_sub(replaced);
+            let active = node.active().saturating_sub(replaced);
+            let rank =
+                verdict.is_none().then(|| Rank::new(failures(index), staying, active, index));
+            let path = spec.requirements.preferences.iter();
+            let path = path.map(|key| label(node.object(), key).unwrap_or_default());
+            tree.add(path, staying, rank);
+        }
+        tree.build()
+    }
+
+    /// Assigns a task to a suitable node, with the generic resources `shared` or else with free
+    /// ones. Returns whether the node can take another task.
+    fn assign(
+        &mut self,
+        group: &mut TaskGroup,
+        index: NodeIndex,
+        task: TaskId,
+        shared: Option<Vec<GenericResource>>,
+    ) -> bool {
         let Some(node) = self.nodes.get(index) else { return false };
         self.room -= 1;
         let spec = group.spec.clone();
-        let claimed = node.offer(&spec.requirements.reservation);
+        let claimed = shared.unwrap_or_else(|| node.offer(&spec.requirements.reservation));
         self.out.push(assign(task, node.id(), version_of(node.object()), &claimed, false));
         let usage = TaskUsage { spec, claimed, active: true };
         self.nodes.occupy(index, task, &usage);
@@ -274,24 +349,6 @@ fn assign(
     Decision::Assign { task, node, node_version, claimed: claimed.to_vec(), preassigned }
 }
 
-/// Evaluates every node and ranks the suitable ones.
-fn rank_nodes(
-    group: &mut TaskGroup,
-    nodes: &Nodes,
-    counts: &ServiceCounts,
-    failures: impl Fn(NodeIndex) -> u32,
-) -> Tree {
-    group.forget_verdicts();
-    let spec: Arc<GroupSpec> = group.spec.clone();
-    let mut tree = TreeBuilder::default();
-    for (index, node) in nodes.iter() {
-        let of_service = counts.get(&index).copied().unwrap_or(0);
-        let verdict: FilterVerdict = group.check_node(index, node, of_service);
-        let rank =
-            verdict.is_none().then(|| Rank::new(failures(index), of_service, node.active(), index));
-        let path = spec.requirements.preferences.iter();
-        let path = path.map(|key| label(node.object(), key).unwrap_or_default());
-        tree.add(path, of_service, rank);
-    }
-    tree.build()
+fn count(counts: &ServiceCounts, index: NodeIndex) -> u32 {
+    counts.get(&index).copied().unwrap_or(0)
 }

@@ -28,15 +28,21 @@ pub fn waits_for_predecessor(
     if before.is_empty() || finds_node(state, task, &spec) {
         return false;
     }
-    let ids = |task: &Arc<Task>| task.id.parse().ok();
-    before.iter().filter_map(ids).for_each(|id| state.revert(id));
-    let finds = finds_node(state, task, &spec);
-    for task in before {
-        if let Some(id) = ids(task) {
-            state.put_task(id, task, now);
-        }
-    }
-    finds
+    without_tasks(state, before, now, |state| finds_node(state, task, &spec))
+}
+
+/// Answers a question as if these tasks had stopped. The state is unchanged afterwards.
+pub fn without_tasks<T>(
+    state: &mut SchedulerState,
+    tasks: &[Arc<Task>],
+    now: SystemTime,
+    question: impl FnOnce(&SchedulerState) -> T,
+) -> T {
+    let tasks = || tasks.iter().filter_map(|task| Some((task.id.parse().ok()?, task)));
+    tasks().for_each(|(id, _)| state.revert(id));
+    let answer = question(state);
+    tasks().for_each(|(id, task)| state.put_task(id, task, now));
+    answer
 }
 
 fn finds_node(state: &SchedulerState, task: &Task, spec: &GroupSpec) -> bool {

@@ -24,6 +24,7 @@ use super::{
     failures::{RecentFailures, is_recent},
     nodes::{NodeIndex, NodeInfo, Nodes, TaskUsage},
     requirements::{GroupKey, GroupSpec, HostPort},
+    sharing::Predecessors,
     task_group::TaskGroup,
 };
 
@@ -66,7 +67,7 @@ pub(super) struct Assignment {
 }
 
 impl TrackedTask {
-    fn spec(&self) -> &Arc<GroupSpec> {
+    pub(super) fn spec(&self) -> &Arc<GroupSpec> {
         match self {
             TrackedTask::Assigned(held) => &held.usage.spec,
             TrackedTask::Queued { spec, .. } | TrackedTask::Preassigned { spec, .. } => spec,
@@ -85,6 +86,8 @@ pub struct SchedulerState {
     pub(super) tasks: HashMap<TaskId, TrackedTask>,
     pub(super) services: HashMap<Id, ServiceCounts>,
     pub(super) failures: RecentFailures,
+    /// The successors of each service that has some.
+    pub(super) predecessors: HashMap<Id, Predecessors>,
     /// Groups to be placed, in the order in which they came.
     pub(super) ready: VecDeque<GroupKey>,
     /// Groups for which no node is suitable.
@@ -198,13 +201,13 @@ impl SchedulerState {
             return self.forget(id);
         }
         if let Some(TrackedTask::Assigned(_)) = self.tasks.get(&id) {
-            return self.set_active(id, is_wanted(task));
-        }
-        if state == i32::from(TaskState::Pending) {
+            self.set_active(id, is_wanted(task));
+        } else if state == i32::from(TaskState::Pending) {
             self.put_pending(id, task);
         } else {
             self.put_running(id, task);
         }
+        self.track_predecessor(id, task);
     }
 
     /// Reverts a decision that was not written. The current task follows with
@@ -325,6 +328,9 @@ impl SchedulerState {
     fn forget(&mut self, id: TaskId) {
         let Some(known) = self.tasks.remove(&id) else { return };
         let key = known.spec().key;
+        if let Some(service) = known.spec().service {
+            self.forget_predecessor(service, id);
+        }
         match known {
             TrackedTask::Assigned(Assignment { node, usage, .. }) => {
                 let tasks = &self.tasks;
@@ -435,7 +441,11 @@ fn time_of(timestamp: skep_proto::prost_types::Timestamp) -> Option<SystemTime> 
     SystemTime::UNIX_EPOCH.checked_add(since)
 }
 
-fn usage<'a>(tasks: &'a HashMap<TaskId, TrackedTask>, id: &TaskId) -> Option<&'a TaskUsage> {
+/// The resources of a task that has a node.
+pub(super) fn usage<'a>(
+    tasks: &'a HashMap<TaskId, TrackedTask>,
+    id: &TaskId,
+) -> Option<&'a TaskUsage> {
     match tasks.get(id) {
         Some(TrackedTask::Assigned(held)) => Some(&held.usage),
         _ => None,

@@ -2,10 +2,12 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
+use skep_input::InvalidValue;
 use skep_proto::lost_nodes::NodeShare;
 
 use crate::{
     labels::{CANARY_MAX, CANARY_MIN, InvalidLabel},
+    quote::shown,
     service::is_job_spec,
     settings::ServiceSettings,
 };
@@ -31,7 +33,34 @@ pub struct Gate {
     pub range: RangeInclusive<f64>,
 }
 
+impl Gate {
+    /// The query, with a regular expression for these task IDs in place of `{{tasks}}`.
+    pub fn query_for(&self, tasks: &[&str]) -> Result<String, InvalidValue> {
+        let mut parts = self.query.split("{{");
+        let mut query = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let (name, rest) = part.split_once("}}").unwrap_or((part, ""));
+            if !part.contains("}}") || !name.trim().eq_ignore_ascii_case("tasks") {
+                return Err(InvalidValue::new(format!(
+                    "the placeholder {} is unknown; write {{{{tasks}}}} for the IDs of the canaries",
+                    shown(name.trim())
+                )));
+            }
+            query.extend([&tasks.join("|"), rest]);
+        }
+        Ok(query)
+    }
+}
+
 impl ServiceSettings<'_> {
+    /// Checks the query of a new spec. A stored one that fails here keeps its canaries, and never
+    /// passes.
+    pub(crate) fn check_canary_query(&self) -> Result<(), InvalidLabel> {
+        let gate = self.canary_policy()?.and_then(|policy| policy.gate);
+        let query = gate.map(|gate| gate.query_for(&[])).transpose();
+        query.map(drop).map_err(|unknown| self.canary_query.invalid(unknown.to_string()))
+    }
+
     /// How the service's canary updates run; `None` if it has none.
     pub fn canary_policy(&self) -> Result<Option<CanaryPolicy>, InvalidLabel> {
         let promote_after = self.canary_promote_after.checked()?;
@@ -86,6 +115,21 @@ mod tests {
 
     use super::*;
     use crate::labels::CANARY;
+
+    #[test]
+    fn the_placeholder_has_any_spacing_and_others_are_refused() {
+        let filled = |query: &str| {
+            Gate { query: query.to_owned(), range: 0.0..=1.0 }.query_for(&["a", "b"]).ok()
+        };
+        for name in ["{{tasks}}", "{{ tasks }}", "{{Tasks }}"] {
+            let query = format!(r#"up{{id=~"{name}"}} + {name}"#);
+            assert_eq!(filled(&query).unwrap(), r#"up{id=~"a|b"} + a|b"#);
+        }
+        assert_eq!(filled("up").unwrap(), "up");
+        for unknown in ["{{task}}", "{{.Task.ID}}", "{{tasks}", "{{tasks", "{{}}"] {
+            assert_eq!(filled(unknown), None, "{unknown}");
+        }
+    }
 
     #[test]
     fn a_step_never_has_more_than_its_share_but_at_least_one_canary() {

@@ -21,6 +21,7 @@ pub mod quote;
 pub mod service;
 pub mod settings;
 pub mod sticky;
+pub mod successor;
 pub mod task;
 pub mod task_source;
 pub mod warnings;

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use skep_proto::swarmkit::{
     NetworkAttachmentConfig, PortConfig, Service, ServiceSpec, port_config::PublishMode,
-    service_spec::Mode, update_config::UpdateOrder,
+    service_spec::Mode, task_spec::Runtime, update_config::UpdateOrder, update_status::UpdateState,
 };
+
+use crate::settings::ServiceSettings;
 
 /// The longest drain delay. It also delays the drain of a node.
 pub const DRAIN_DELAY_MAX: Duration = Duration::from_secs(60 * 60);
@@ -61,4 +63,22 @@ pub fn is_ingress_port(port: &PortConfig) -> bool {
 /// Whether the updates of a service with this spec start the new task before they stop the old one.
 pub fn starts_first(spec: &ServiceSpec) -> bool {
     spec.update.is_some_and(|update| update.order() == UpdateOrder::StartFirst)
+}
+
+/// Whether an update or a rollback has not ended. A paused one has not.
+pub fn is_being_updated(service: &Service) -> bool {
+    use UpdateState::{Paused, RollbackPaused, RollbackStarted, Updating};
+    let state = service.update_status.as_ref().map(|status| status.state());
+    matches!(state, Some(Updating | Paused | RollbackStarted | RollbackPaused))
+}
+
+/// The time that the spec allows for the replacement of one task: the drain delay and the stop
+/// grace period of the old one, and the start period of the new one. No deadline counts it.
+pub fn replacement_time(spec: &ServiceSpec) -> Duration {
+    let leaving = ServiceSettings::of(spec).leaving_time().ok().flatten().unwrap_or_default();
+    let runtime = spec.task.as_ref().and_then(|task| task.runtime.as_ref());
+    let Some(Runtime::Container(container)) = runtime else { return leaving };
+    let start_period = container.healthcheck.as_ref().and_then(|check| check.start_period);
+    let periods = [container.stop_grace_period, start_period].into_iter().flatten();
+    periods.filter_map(|period| period.try_into().ok()).fold(leaving, Duration::saturating_add)
 }

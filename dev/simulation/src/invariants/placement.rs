@@ -29,7 +29,7 @@ pub fn check(change: &Change) -> Result<(), Violation> {
             ));
         }
         if tasks_on(change.new, &task.node_id)
-            .filter(|task| is_wanted(task))
+            .filter(|task| is_wanted(task) && !waits_for_other_task(change.new, task))
             .map(memory)
             .sum::<i64>()
             > MEMORY_BYTES
@@ -41,6 +41,17 @@ pub fn check(change: &Change) -> Result<(), Violation> {
         }
     }
     Ok(())
+}
+
+/// Whether the task cannot start before another one of its slot on its node has stopped. The two
+/// need the memory only once.
+fn waits_for_other_task(tables: &Tables, task: &Task) -> bool {
+    let is_other = |other: &Task| {
+        (&other.service_id, other.slot) == (&task.service_id, task.slot)
+            && other.id != task.id
+            && is_wanted(other)
+    };
+    task.desired_state() == TaskState::Preparing && tasks_on(tables, &task.node_id).any(is_other)
 }
 
 /// The operator uses one constraint.

@@ -1,6 +1,8 @@
 //! Managers that have applied the same entries have the same objects.
 
-use skep_proto::swarmkit::{Cluster, Config, Network, Node, Resource, Secret, Service, Task};
+use skep_proto::swarmkit::{
+    Cluster, Config, Extension, Network, Node, Resource, Secret, Service, Task, Volume,
+};
 use skep_store::{Object, Tables};
 
 use crate::{Violation, world::World};
@@ -10,12 +12,14 @@ pub fn check(world: &World) -> Result<(), Violation> {
     let comparisons = [
         same::<Cluster>,
         same::<Config>,
+        same::<Extension>,
         same::<Network>,
         same::<Node>,
         same::<Resource>,
         same::<Secret>,
         same::<Service>,
         same::<Task>,
+        same::<Volume>,
     ];
     for machine in world.daemons() {
         let view = machine.manager().map(|manager| manager.view());

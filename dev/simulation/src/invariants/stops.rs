@@ -56,7 +56,7 @@ fn has_reason(tables: &Tables, before: &Tables, task: &Task) -> bool {
     let (Some(service), Some(node)) = (service, tables.get_text::<Node>(&task.node_id)) else {
         return true;
     };
-    is_outdated(service, task)
+    is_outdated(service, task) && may_be_replaced(tables, service, node, task)
         || is_surplus(service, before)
         || skep_resources::canary::is_in_progress(tables, service)
             && canaries::slots(before, service).len() > 1
@@ -68,6 +68,23 @@ fn has_reason(tables: &Tables, before: &Tables, task: &Task) -> bool {
 fn is_outdated(service: &Service, task: &Task) -> bool {
     let run = service.job_status.as_ref().and_then(|status| status.job_iteration);
     task.spec.as_deref() != task_spec(service) || task.job_iteration != run
+}
+
+/// An update must not stop a task that serves before another one of its slot is prepared.
+fn may_be_replaced(tables: &Tables, service: &Service, node: &Node, task: &Task) -> bool {
+    let is_prepared = |other: &Task| {
+        (&other.service_id, other.slot) == (&task.service_id, task.slot)
+            && (task.slot > 0 || other.node_id == task.node_id)
+            && other.id != task.id
+            && is_wanted(other)
+            && state(other) >= TaskState::Ready
+            && state(other) != TaskState::Rejected
+    };
+    let new = Task { spec: task_spec(service).cloned().map(Into::into), ..Task::default() };
+    task.job_iteration.is_some()
+        || state(task) != TaskState::Running
+        || task.slot == 0 && !meets_constraints(node, &new)
+        || tables.all::<Task>().any(|other| is_prepared(other))
 }
 
 /// Whether the service had more slots than it needs.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use skep_objects::{
-    task::{is_alive, state},
+    task::{ended_by_itself, is_alive, state},
     task_source::TaskSource,
 };
 use skep_proto::swarmkit::{Node, Service, Task, TaskState};
@@ -11,16 +11,17 @@ use skep_store::Tables;
 
 use crate::{
     dirty::{differs_from, has_other_socket, is_dirty},
+    holders::holders,
     nodes::is_unavailable,
     restart::node_of,
-    slot::holders,
     task::Slot,
     update::UpdatePlan,
 };
 
-/// Whether a task of the service's new spec holds the slot.
+/// Whether the newest task that holds the slot has the service's new spec.
 pub(crate) fn is_canary(tables: &Tables, service: &Service, tasks: &[&Arc<Task>]) -> bool {
-    holders(service, tasks).iter().any(|task| !is_dirty(service, task, node_of(task, tables)))
+    let newest = holders(service, tasks).pop();
+    newest.is_some_and(|task| !is_dirty(service, task, node_of(task, tables)))
 }
 
 /// What a step changes.
@@ -32,6 +33,28 @@ pub(crate) struct StepPlan {
     pub revert: Vec<Slot>,
     /// Whether more will follow these.
     pub is_unfinished: bool,
+}
+
+/// What a slot has, in the order in which slots become canaries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Content {
+    /// The new spec.
+    Canary,
+    /// Neither the new nor the stable spec, so it needs a new task anyway.
+    Abandoned,
+    /// A task of the stable spec that has failed, so a canary costs no running task.
+    Failed,
+    /// The stable spec.
+    Stable,
+}
+
+/// A slot that could be a canary. The first ones in this order are.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    content: Content,
+    /// No task runs there.
+    is_down: bool,
+    slot: Slot,
 }
 
 /// Plans a step with `limit` canaries. `slots` are those that the service keeps, and `updatable`,
@@ -59,9 +82,7 @@ pub(crate) fn plan(
         Slot::Number(_) => true,
     };
 
-    // Canaries stay. Then come the slots that need a new task anyway, and those that are known to
-    // work.
-    let mut ranked: Vec<(bool, bool, bool, Slot)> = Vec::new();
+    let mut ranked = Vec::new();
     let mut starting = 0;
     for (slot, tasks) in slots.iter().filter(|(slot, _)| has_node(slot)) {
         let is_canary = is_canary(tables, service, tasks);
@@ -75,10 +96,20 @@ pub(crate) fn plan(
         let is_off_stable =
             is_canary || holders.iter().any(|task| is_abandoned(task) || has_wrong_rights(task));
         if is_canary || updatable.binary_search(slot).is_ok() && !holders.is_empty() {
-            ranked.push((!is_canary, !is_off_stable, !runs(tasks), *slot));
+            let is_down = !runs(tasks);
+            let content = if is_canary {
+                Content::Canary
+            } else if is_off_stable {
+                Content::Abandoned
+            } else if is_down && tasks.iter().any(|task| ended_by_itself(task)) {
+                Content::Failed
+            } else {
+                Content::Stable
+            };
+            ranked.push(Candidate { content, is_down, slot: *slot });
         }
         let is_starting = |task: &&Arc<Task>| {
-            is_alive(task) && task.desired_state == TaskState::Ready as i32
+            is_alive(task) && task.desired_state <= TaskState::Ready as i32
                 || is_alive(task)
                     && (TaskState::Assigned as i32..TaskState::Running as i32)
                         .contains(&state(task))
@@ -88,13 +119,14 @@ pub(crate) fn plan(
     ranked.sort_unstable();
     let rest = ranked.split_off(limit.min(ranked.len()));
     let mut plan = StepPlan {
-        canaries: ranked.into_iter().map(|(.., slot)| slot).collect(),
+        canaries: ranked.into_iter().map(|candidate| candidate.slot).collect(),
         ..StepPlan::default()
     };
     plan.canaries.sort_unstable();
 
     let mut room = UpdatePlan::of(service).parallelism.saturating_sub(starting);
-    for (_, _, is_down, slot) in rest.into_iter().filter(|(_, is_stable, ..)| !is_stable) {
+    let off_stable = rest.into_iter().filter(|candidate| candidate.content <= Content::Abandoned);
+    for Candidate { is_down, slot, .. } in off_stable {
         if is_down || room > 0 {
             room -= usize::from(!is_down);
             plan.revert.push(slot);

@@ -11,13 +11,13 @@ use skep_proto::{
 use skep_scheduler::rebalance::PlannedMove;
 use skep_store::{StoreError, Tables, Tx};
 
-use crate::update::config;
-
 /// Plans the fewest moves that spread the tasks of these services evenly. A service that is being
 /// updated is left alone: its tasks are replaced anyway, or wait for the operator.
 pub fn rebalance(tables: &Tables, services: &[ServiceId], now: SystemTime) -> Vec<PlannedMove> {
     let rests = |id: &ServiceId| {
-        tables.get::<Service>(id).is_some_and(|service| !config::is_under_way(service))
+        tables
+            .get::<Service>(id)
+            .is_some_and(|service| !skep_objects::service::is_being_updated(service))
     };
     let services: Vec<ServiceId> = services.iter().copied().filter(rests).collect();
     skep_scheduler::rebalance::rebalance(tables, &services, now)

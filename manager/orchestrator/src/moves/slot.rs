@@ -6,7 +6,7 @@ use rand::RngCore;
 use skep_objects::{
     service::is_job,
     sticky::is_sticky,
-    task::{id, is_alive, is_wanted, state},
+    task::{id, is_alive, state},
 };
 use skep_proto::{
     ids::NodeId,
@@ -186,26 +186,13 @@ impl SlotState<'_> {
         decision
     }
 
-    /// Stops the old task when the new one is prepared and the service can do without. `present`
-    /// are the tasks of the slot that have not failed. From then on it is a stop-first update.
-    pub(crate) fn take_over(
-        &self,
-        new: &Arc<Task>,
-        present: &[&Arc<Task>],
-        decision: &mut Decision,
-    ) {
-        decision.in_progress = true;
-        let old: Vec<_> = present.iter().filter(|t| t.id != new.id && is_wanted(t)).collect();
-        if !old.is_empty() {
-            if state(new) < TaskState::Ready as i32 {
-                return;
-            }
-            let service = ServiceMoves::of(self.tables, self.service, self.now.into());
-            if service.may_stop(self.at.slot).is_err() {
-                return decision.again(UnixMicros::from(self.now).after(RECHECK_INTERVAL));
-            }
+    /// Whether the service can do without the old task of a move now. If not, asks again soon.
+    pub(crate) fn may_stop_for_move(&self, decision: &mut Decision) -> bool {
+        let service = ServiceMoves::of(self.tables, self.service, self.now.into());
+        let may_stop = service.may_stop(self.at.slot).is_ok();
+        if !may_stop {
+            decision.again(UnixMicros::from(self.now).after(RECHECK_INTERVAL));
         }
-        old.into_iter().for_each(|old| decision.desire(old, TaskState::Shutdown));
-        decision.desire(new, TaskState::Ready);
+        may_stop
     }
 }

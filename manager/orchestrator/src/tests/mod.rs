@@ -12,6 +12,7 @@ mod recovery;
 mod removal;
 mod replicas;
 mod restarts;
+mod successors;
 mod task_sources;
 mod unreadable_records;
 mod updates;

@@ -38,7 +38,7 @@ async fn release(world: &mut World, web: ServiceId, image: &str) {
 }
 
 /// Rolls the service back as UpdateService does.
-async fn roll_back(world: &World, web: ServiceId) {
+pub(super) async fn roll_back(world: &World, web: ServiceId) {
     let mut service = Service::clone(&world.service(web));
     std::mem::swap(&mut service.spec, &mut service.previous_spec);
     std::mem::swap(&mut service.spec_version, &mut service.previous_spec_version);
@@ -149,6 +149,56 @@ async fn the_next_canary_takes_the_slot_of_the_failed_one() {
         set_label(&mut spec, CANARY, "1");
         let (mut world, web) = running(spec).await;
         release(&mut world, web, "bad").await;
+        release(&mut world, web, "v2").await;
+        assert_recovered(&world, web, "v1 v2", UpdateState::Updating);
+    }
+}
+
+/// A service whose tasks have used up their attempts, though its image works again.
+async fn given_up(spec: ServiceSpec) -> (World, ServiceId) {
+    let (mut world, web) = running(spec).await;
+    world.update_with_canary(web, |spec| set_label(spec, "team", "shop")).await;
+    world.images.insert("v1".into(), Image::Ends(seconds(1), TaskState::Failed));
+    for task in world.running(web) {
+        world.end(&task.id, TaskState::Failed).await;
+    }
+    world.pass(seconds(60)).await;
+    assert_eq!(world.wanted(web), []);
+    world.images.remove("v1");
+    (world, web)
+}
+
+#[tokio::test]
+async fn a_change_or_a_rollback_of_a_label_gives_used_up_slots_all_their_attempts() {
+    for spec in specs() {
+        for is_rollback in [false, true] {
+            let (mut world, web) = given_up(spec.clone()).await;
+            if is_rollback {
+                roll_back(&world, web).await;
+            } else {
+                world.update_with_canary(web, |spec| set_label(spec, "team", "web")).await;
+            }
+            for expected in [3, 3, 3, 0] {
+                world.pass(seconds(60)).await;
+                assert_eq!(world.running(web).len(), expected, "rollback: {is_rollback}");
+                for task in world.running(web) {
+                    world.end(&task.id, TaskState::Failed).await;
+                }
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_slot_that_keeps_failing_gets_the_canary() {
+    for mut spec in specs() {
+        set_label(&mut spec, CANARY, "1");
+        let (mut world, web) = running(spec).await;
+        let last = world.running(web).pop().unwrap();
+        world.images.insert("v1".into(), Image::Ends(seconds(1), TaskState::Failed));
+        world.end(&last.id, TaskState::Failed).await;
+        world.pass(seconds(60)).await;
+        assert_eq!(world.running(web).len(), 2);
         release(&mut world, web, "v2").await;
         assert_recovered(&world, web, "v1 v2", UpdateState::Updating);
     }

@@ -87,12 +87,6 @@ pub(in super::super) fn is_aborted(service: &Service) -> bool {
     })
 }
 
-/// Whether an update or a rollback has not ended. A paused one has not.
-pub fn is_under_way(service: &Service) -> bool {
-    is_paused(service)
-        || matches!(state(service), UpdateState::Updating | UpdateState::RollbackStarted)
-}
-
 /// Whether the update waits for the operator.
 pub(in super::super) fn is_paused(service: &Service) -> bool {
     matches!(state(service), UpdateState::Paused | UpdateState::RollbackPaused)

@@ -10,6 +10,7 @@ use std::{
 use skep_input::duration::duration_text;
 use skep_objects::{
     canary::Gate,
+    service::replacement_time,
     settings::ServiceSettings,
     task::{ended_by_itself, id, is_alive, is_on_lost_node, state},
 };
@@ -38,9 +39,6 @@ const QUERY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Consecutive results out of range that abort a canary.
 const FAILED_RESULTS_MAX: u32 = 3;
-
-/// In a query, this is replaced with a regular expression for the IDs of the canaries.
-const TASKS_PLACEHOLDER: &str = "{{tasks}}";
 
 /// Canaries that are named in a query.
 const QUERIED_TASKS_MAX: usize = 100;
@@ -78,6 +76,8 @@ struct Healthy {
     tasks: BTreeSet<TaskId>,
     since: Instant,
     sample: Option<Sample>,
+    /// Since when each result of the query has passed; `None` if the last one has not.
+    passing_since: Option<Instant>,
     next_query_at: Instant,
 }
 
@@ -165,6 +165,7 @@ impl Judge {
             tasks,
             since: now,
             sample: None,
+            passing_since: Some(now),
             next_query_at: now,
         });
         let (policy, time) = (&canary.policy, now - healthy.since);
@@ -191,9 +192,19 @@ impl Judge {
             }
             (_, Some(Sample::NoData(why))) => Some(format!("the query has no data: {why}")),
         };
+        let passing = healthy.passing_since.map_or(Duration::ZERO, |since| now - since);
         let next = match (&obstacle, policy.promote_after) {
-            (Some(obstacle), _) => obstacle.clone(),
-            (None, Some(after)) if time >= after => return Some(Some(Verdict::Promote)),
+            (Some(obstacle), Some(after)) => {
+                // Nobody is expected to promote this step, so it must not hold for ever.
+                let deadline = ServiceSettings::of_service(service).update_deadline();
+                if let Some(deadline) = deadline.filter(|max| time >= max.saturating_add(after)) {
+                    let why = format!("{NO_PROGRESS} {}: {obstacle}", duration_text(deadline));
+                    return Some(Some(Verdict::Fail(why)));
+                }
+                obstacle.clone()
+            }
+            (Some(obstacle), None) => obstacle.clone(),
+            (None, Some(after)) if passing >= after => return Some(Some(Verdict::Promote)),
             (None, Some(after)) => format!("promotion after {} of health", duration_text(after)),
             (None, None) => WAITING_MESSAGE.to_owned(),
         };
@@ -210,7 +221,7 @@ impl Judge {
     fn overdue(&self, service: &Service, new: &[&Task], now: Instant) -> Option<Verdict> {
         let (settings, plan) = (ServiceSettings::of_service(service), UpdatePlan::of(service));
         let deadline = settings.update_deadline()?;
-        let pauses = [plan.delay, plan.monitor, settings.leaving_time().ok()?.unwrap_or_default()];
+        let pauses = [plan.delay, plan.monitor, replacement_time(service.spec.as_ref()?)];
         if now - self.progress?.1 < pauses.into_iter().fold(deadline, Duration::saturating_add) {
             return None;
         }
@@ -236,15 +247,25 @@ impl Judge {
         healthy.next_query_at = now + QUERY_INTERVAL;
         let ids: Vec<&str> =
             healthy.tasks.iter().take(QUERIED_TASKS_MAX).map(|id| id.as_str()).collect();
-        Some(DueQuery {
-            query: gate.query.replace(TASKS_PLACEHOLDER, &ids.join("|")),
-            healthy_since: healthy.since,
-        })
+        match gate.query_for(&ids) {
+            Ok(query) => Some(DueQuery { query, healthy_since: healthy.since }),
+            Err(unknown) => {
+                healthy.sample = Some(Sample::NoData(unknown.to_string()));
+                healthy.passing_since = None;
+                None
+            }
+        }
     }
 
     /// Takes the result of a [`due_query`](Self::due_query). An empty result or NaN neither passes
-    /// nor fails.
-    pub(crate) fn take_result(&mut self, gate: &Gate, since: Instant, result: QueryResult) {
+    /// nor fails. The time until a promotion begins again with each result that does not pass.
+    pub(crate) fn take_result(
+        &mut self,
+        gate: &Gate,
+        since: Instant,
+        result: QueryResult,
+        now: Instant,
+    ) {
         let Some(healthy) = self.healthy.as_mut().filter(|healthy| healthy.since == since) else {
             return;
         };
@@ -260,8 +281,10 @@ impl Judge {
             }
             None => Sample::Passed,
         };
-        healthy.sample =
-            Some(result.map_or_else(|error| Sample::NoData(error.to_string()), sample));
+        let sample = result.map_or_else(|error| Sample::NoData(error.to_string()), sample);
+        healthy.passing_since =
+            (sample == Sample::Passed).then(|| healthy.passing_since.unwrap_or(now));
+        healthy.sample = Some(sample);
     }
 }
 

@@ -18,8 +18,8 @@ use super::{
 };
 use crate::{
     dirty::is_dirty,
+    holders::{awaits_rollback, has_no_attempt_left, holders},
     restart::node_of,
-    slot::{awaits_rollback, holders},
     task::Slot,
     unix_micros::UnixMicros,
 };
@@ -79,6 +79,7 @@ impl<'a> UpdateSetup<'a> {
             ([], _) if awaits_rollback(self.service, tasks) => self.dirty.push((Cost::Idle, slot)),
             ([], _) => {}
             ([_], Some(clean)) => self.moved(slot, clean, tasks),
+            ([_], None) if has_no_attempt_left(self.service, tasks) => {}
             (_, clean) => {
                 let runs = |t: &&&Arc<Task>| {
                     is_wanted(t) && skep_objects::task::state(t) == TaskState::Running as i32

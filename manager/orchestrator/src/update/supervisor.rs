@@ -128,7 +128,7 @@ impl Supervisor {
             self.queries.try_join_next()
         {
             if let Some(judge) = self.updates.get_mut(&service) {
-                judge.take_result(&gate, healthy_since, result);
+                judge.take_result(&gate, healthy_since, result, now);
             }
         }
         let started = Instant::now();
@@ -184,7 +184,7 @@ impl Supervisor {
                         Evaluated { service: id, gate, healthy_since, result: result.await }
                     });
                 }
-                None => judge.take_result(&gate, healthy_since, Err(QueryError::NoPrometheus)),
+                None => judge.take_result(&gate, healthy_since, Err(QueryError::NoPrometheus), now),
             }
         }
         verdicts

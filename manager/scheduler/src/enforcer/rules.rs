@@ -1,9 +1,13 @@
 //! The rules for misplaced tasks. Pure.
 
-use skep_objects::task::{self, created_at};
+use skep_objects::{
+    service::is_being_updated,
+    successor::predecessor,
+    task::{self, created_at},
+};
 use skep_proto::{
     ids::{NodeId, TaskId},
-    swarmkit::{Node, Placement, Service, Task, TaskState},
+    swarmkit::{Node, Service, Task, TaskSpec, TaskState},
 };
 use skep_store::{By, Tables};
 
@@ -36,25 +40,33 @@ pub fn misplaced(tables: &Tables, node: &Node) -> Vec<TaskId> {
         tables.find::<Task>(By::Node(id)).filter(|task| is_concerned(task)).collect();
     tasks.sort_by_key(|task| created_at(task));
     let mut room = Room::of(node);
+    let shares_room = |task: &Task| {
+        let old = predecessor(task).and_then(|old| tables.get::<Task>(&old));
+        old.is_some_and(|old| old.node_id == node.id && is_concerned(old))
+    };
     let rejected = tasks.into_iter().filter(|task| {
-        !meets_constraints(tables, task, node) || !room.as_mut().is_none_or(|room| room.take(task))
+        !meets_constraints(tables, task, node)
+            || !(shares_room(task) || room.as_mut().is_none_or(|room| room.take(task)))
     });
     rejected.filter_map(|task| task.id.parse().ok()).collect()
 }
 
 /// The service's current constraints count. After an update that changes only the constraints,
-/// tasks keep the old ones in their spec if their node meets the new ones.
+/// tasks keep the old ones in their spec if their node meets the new ones. During an update a
+/// task's own constraints suffice: the update decides when it stops.
 fn meets_constraints(tables: &Tables, task: &Task, node: &Node) -> bool {
-    let service = tables.get_text::<Service>(&task.service_id);
-    let spec = match service {
-        Some(service) => service.spec.as_ref().and_then(|spec| spec.task.as_ref()),
-        None => task.spec.as_ref(),
+    let meets = |spec: Option<&TaskSpec>| {
+        let placement = spec.and_then(|spec| spec.placement.as_ref());
+        // Invalid constraints are ignored, so that they stop no running task.
+        placement.is_none_or(|placement| {
+            Constraints::parse(&placement.constraints).map_or(true, |all| all.matches(node))
+        })
     };
-    let placement: Option<&Placement> = spec.and_then(|spec| spec.placement.as_ref());
-    // Invalid constraints are ignored, so that they stop no running task.
-    placement.is_none_or(|placement| {
-        Constraints::parse(&placement.constraints).map_or(true, |all| all.matches(node))
-    })
+    let Some(service) = tables.get_text::<Service>(&task.service_id) else {
+        return meets(task.spec.as_deref());
+    };
+    meets(service.spec.as_ref().and_then(|spec| spec.task.as_deref()))
+        || is_being_updated(service) && meets(task.spec.as_deref())
 }
 
 /// The free resources of a node while its tasks are counted.

@@ -4,6 +4,7 @@
 mod filters;
 mod properties;
 mod resources;
+mod sharing;
 mod spreading;
 mod store;
 mod waiting;

@@ -9,10 +9,19 @@ use skep_deployer::{
     payload::{Kind, Payload},
     references::{by_id, container, without_missing},
 };
-use skep_proto::swarmkit::{Service, ServiceSpec, container_spec::PullOptions};
+use skep_proto::{
+    prost_types::Timestamp,
+    skep::ChangeAction,
+    swarmkit::{Service, ServiceSpec, container_spec::PullOptions},
+};
 use skep_store::{By, Tables};
 
-use skep_control::control::{errors::ControlError, network, service, validate};
+use skep_control::control::{
+    errors::ControlError,
+    network,
+    service::{self, SpecChange},
+    validate,
+};
 
 /// Returns the first thing that the managers would refuse.
 pub(super) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
@@ -25,11 +34,14 @@ pub(super) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
         };
         checked.map_err(|why| Refused(format!("cannot {}: {why}", write.describe())))?;
     }
+    let kind = if plan.changes.rollback_to == 0 { SpecChange::Update } else { SpecChange::Revert };
     for change in &plan.changes.services {
         let Some(spec) = &change.new else { continue };
         let (whole, existing) =
             (plan.with_ids(tables, spec)?, by_id(&without_missing(spec, tables), tables)?);
-        service_spec(tables, whole, &existing)
+        let old = tables.find_one::<Service>(By::Name(change.name.clone()));
+        let old = old.filter(|_| change.action() == ChangeAction::Update).map(|old| &**old);
+        service_spec(tables, old, whole, &existing, kind)
             .map_err(|why| Refused(format!("service {}: {why}", change.name)))?;
     }
     Ok(())
@@ -71,9 +83,17 @@ fn new_payload(payload: &Payload) -> Result<(), ControlError> {
 /// checked the ports.
 fn service_spec(
     tables: &Tables,
+    old: Option<&Service>,
     whole: ServiceSpec,
     existing: &ServiceSpec,
+    kind: SpecChange,
 ) -> Result<(), ControlError> {
-    validate::service_spec(&Some(whole))?;
+    let (whole, now) = (Some(whole), Timestamp::default());
+    let spec = validate::service_spec(&whole)?;
+    if let Some(old) = old {
+        service::next_service(tables, old, spec, kind, 0, now)?;
+    } else {
+        service::new_service(tables, String::new(), spec, now)?;
+    }
     service::has_what_it_needs(tables, existing)
 }

@@ -212,7 +212,7 @@ fn notes(tables: &Tables, asked: &[ServiceId], with_data: &[ServiceId]) -> Vec<S
         (!names.is_empty()).then(|| format!("left alone, because {reason}: {}", shortened(&names)))
     };
     let updated =
-        note(asked, &skep_orchestrator::is_being_updated, "an update is in progress or paused");
+        note(asked, &skep_objects::service::is_being_updated, "an update is in progress or paused");
     let reason = "a local volume or bind mount would stay behind (--leave-data-behind moves them)";
     let sticky =
         note(asked, &|service| is_sticky(tables, service), "sticky slots stay on their nodes");

@@ -4,7 +4,9 @@
 use std::{collections::HashMap, sync::Arc, time::SystemTime};
 
 use rand::{SeedableRng as _, rngs::StdRng};
-use skep_objects::{names, task_source::TaskSource};
+use skep_objects::{
+    names, settings::ServiceSettings, successor, task::state, task_source::TaskSource,
+};
 use skep_orchestrator::{
     PredictedSlot, SlotChange, predict, sticky,
     task::{Slot, new_task},
@@ -18,7 +20,7 @@ use skep_proto::{
 };
 use skep_scheduler::{
     Decision, GroupKey, GroupSpec, STOP_FIRST, SchedulerState, explain_placement,
-    waits_for_predecessor,
+    waits_for_predecessor, without_tasks,
 };
 use skep_store::Tables;
 
@@ -50,6 +52,11 @@ impl Step {
         self.old.as_ref()?.id.parse().ok()
     }
 
+    /// Whether the old task runs until the new one is prepared.
+    fn has_successor(&self) -> bool {
+        self.new.as_ref().is_some_and(|(_, new)| successor::predecessor(new).is_some())
+    }
+
     /// Whether the new task needs something that only the old one has.
     fn is_blocked(&self, state: &mut SchedulerState, now: SystemTime) -> bool {
         let new = self.new.as_ref().map(|(_, task)| task);
@@ -79,7 +86,10 @@ pub fn plan(tables: &Tables, service: &Service, now: SystemTime) -> PlanResponse
         stopped: count(SlotChange::Stop),
         kept: count(SlotChange::Keep),
         waiting: waiting.len() as u64,
-        placement: waiting.first().and_then(|step| explanation(&state, &step.new.as_ref()?.1)),
+        placement: waiting.first().and_then(|step| {
+            let old = if step.has_successor() { step.old.as_slice() } else { &[] };
+            without_tasks(&mut state, old, now, |state| explanation(state, &step.new.as_ref()?.1))
+        }),
         notes: notes(&state, service, waiting.len(), never_starts),
         tasks: Vec::new(),
     };
@@ -101,6 +111,10 @@ fn steps(tables: &Tables, service: &Service) -> Vec<Step> {
             task.status =
                 Some(TaskStatus { state: TaskState::Pending.into(), ..Default::default() });
             sticky::pin(tables, source, &mut task);
+            let old = predicted.task.as_ref().filter(|old| state(old) == TaskState::Running as i32);
+            if let Some(old) = old.filter(|_| prepares_first(service)) {
+                successor::mark(&mut task, old);
+            }
             Some((task.id.parse().ok()?, task))
         });
         let PredictedSlot { change, slot, task: old } = predicted;
@@ -135,19 +149,22 @@ fn place(
     let at_once = at_once.max(replaced.len().div_ceil(PASSES_MAX)).max(1);
     for some in replaced.chunks(at_once) {
         if !starts_first(service) {
-            some.iter().filter_map(|step| step.old_id()).for_each(|old| state.revert(old));
+            let stopped = some.iter().filter(|step| !step.has_successor());
+            stopped.filter_map(|step| step.old_id()).for_each(|old| state.revert(old));
         }
         some.iter().for_each(|step| put(state, step));
         settle(state, &mut placed, now);
-        if starts_first(service) {
-            stop_replaced(state, some, &mut placed, now);
-        }
+        stop_replaced(state, some, &mut placed, now);
     }
     placed
 }
 
 fn starts_first(service: &Service) -> bool {
     service.spec.as_ref().is_some_and(skep_objects::service::starts_first)
+}
+
+fn prepares_first(service: &Service) -> bool {
+    !starts_first(service) && ServiceSettings::of_service(service).prepares_first()
 }
 
 /// Stops the old tasks whose replacements found a node, which may make room for more. The others

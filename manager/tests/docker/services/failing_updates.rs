@@ -36,6 +36,7 @@ pub async fn failed_updates_are_paused_rolled_back_or_continued(scene: &Scene) {
     let good = spec.clone().env("SPEC", "2");
     another_update_continues(scene, &service, &good).await;
     a_failed_start_first_update_keeps_the_old_tasks(scene, &service, &good).await;
+    a_missing_image_stops_no_container(scene, &service, &good).await;
     let broken = broken.updates(one_by_one(FailureAction::Rollback));
     a_failed_update_is_rolled_back_automatically(scene, &service, &broken).await;
     a_failed_update_is_rolled_back_manually(scene, &service, &spec.env("SPEC", "3")).await;
@@ -89,6 +90,27 @@ async fn a_failed_start_first_update_keeps_the_old_tasks(
 
     scene.update(service, good).await;
     recording.until(UpdateState::Completed).await;
+    all_have(scene, service, "SPEC=2").await;
+    assert_eq!(containers(scene, service), before);
+}
+
+async fn a_missing_image_stops_no_container(scene: &Scene, service: &str, good: &Spec) {
+    let before = containers(scene, service);
+    let mut recording = Recording::begin(scene, service).await;
+    let mut mistyped = good.clone();
+    mistyped.container().image = "localhost:1/mistyped:1".to_owned();
+    scene.update(service, &mistyped).await;
+    recording.until(UpdateState::Paused).await;
+    assert!(recording.newcomers().any(|task| state(task) == TaskState::Rejected));
+    assert_eq!((recording.least, &containers(scene, service)), (REPLICAS, &before));
+
+    scene.update(service, good).await;
+    recording
+        .until_it("the rejected tasks to be given up", |recording| {
+            let mut newcomers = recording.newcomers();
+            newcomers.all(|task| task.desired_state() == TaskState::Shutdown).then_some(())
+        })
+        .await;
     all_have(scene, service, "SPEC=2").await;
     assert_eq!(containers(scene, service), before);
 }

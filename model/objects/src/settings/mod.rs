@@ -59,6 +59,11 @@ impl<'s> ServiceSettings<'s> {
         Ok(delay)
     }
 
+    /// Whether a stop-first update prepares each new task before it stops the old one.
+    pub fn prepares_first(&self) -> bool {
+        self.prepare_first.get() != Some(false)
+    }
+
     /// How long an update may make no progress; `None` if there is no limit.
     pub fn update_deadline(&self) -> Option<Duration> {
         let deadline = if self.canary.is_set() {

@@ -72,6 +72,14 @@ settings! {
         without_skep: "have no drain delay",
     }
 
+    PREPARE_FIRST = "skep.prepare-first", prepare_first: bool = parse::boolean {
+        help: "In a stop-first update, keep the old task running until the new one has a node and \
+            its image",
+        form: Switch,
+        default: "true",
+        option: option("prepare-first", "Updates"),
+    }
+
     PROGRESS_DEADLINE = "skep.progress-deadline", progress_deadline: Duration = parse::duration {
         help: "Fail an update after this time without progress; 0 for never",
         form: Named("DURATION"),
@@ -103,14 +111,14 @@ settings! {
         form: Named("QUERY"),
         option: option("canary-query", "Canaries"),
         needs: Some(names::CANARY),
-        validate: Some(canaries),
+        validate: Some(|settings| settings.check_canary_query()),
     }
 
     CANARY_MIN = "skep.canary.min", canary_min: f64 = parse::number {
         help: "Lowest result of the query that passes",
         form: SignedNumber,
         option: option("canary-min", "Canaries"),
-        needs: Some(names::CANARY),
+        needs: Some(names::CANARY_QUERY),
         validate: Some(canaries),
     }
 
@@ -118,7 +126,7 @@ settings! {
         help: "Highest result of the query that passes",
         form: SignedNumber,
         option: option("canary-max", "Canaries"),
-        needs: Some(names::CANARY),
+        needs: Some(names::CANARY_QUERY),
         validate: Some(canaries),
     }
 

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use skep_objects::cron::is_scheduled;
+use skep_objects::{cron::is_scheduled, service::is_global, task::ended_by_itself};
 use skep_proto::{
     canary::{awaits_promotion, is_holding, step_message},
     interned::Interned,
@@ -151,7 +151,7 @@ fn by_slot<K: Ord>(
         slots.entry(key).or_insert_with(|| (label, Vec::new())).1.push(task);
     }
     let (mut running, mut alive, mut moving, mut shown) = (0, 0, false, Vec::new());
-    let (mut started, mut failures, mut completed) = (0, 0, 0);
+    let (mut started, mut failures, mut completed, mut kept_old) = (0, 0, 0, 0);
     let mut last_trouble = String::new();
     for (label, tasks) in slots.values() {
         let current = tasks
@@ -176,6 +176,10 @@ fn by_slot<K: Ord>(
                 && is_current(task, service, spec)
         }));
         moving |= there && !runs;
+        let is_outdated = |task: &&Task| is_wanted(task) && !is_current(task, service, spec);
+        let was_refused = |task: &&Task| has_failed(task) && is_current(task, service, spec);
+        kept_old +=
+            u64::from(!runs && tasks.iter().any(is_outdated) && tasks.iter().any(was_refused));
         let trouble = if runs { String::new() } else { trouble(tasks) };
         if !trouble.is_empty() {
             last_trouble.clone_from(&trouble);
@@ -195,6 +199,10 @@ fn by_slot<K: Ord>(
     let ended = observed.tasks.iter().any(|task| state_of(task) > TaskState::Running);
     let convergence = if running == want && alive == want {
         Convergence::Converged { verify: Duration::ZERO }
+    } else if kept_old > 0 && has_update_ended(service) {
+        Convergence::Stuck(format!(
+            "{kept_old} of {want} tasks keep the old spec, because the new ones fail: {last_trouble}"
+        ))
     } else if !moving && ended && alive < want {
         let because =
             if last_trouble.is_empty() { String::new() } else { format!(": {last_trouble}") };
@@ -218,6 +226,12 @@ fn by_slot<K: Ord>(
         running,
         completed,
     }
+}
+
+/// With the failure action `continue`, an update also ends if its new tasks have failed.
+fn has_update_ended(service: &Service) -> bool {
+    let state = service.update_status.as_ref().map(|status| status.state());
+    matches!(state, Some(UpdateState::Completed | UpdateState::RollbackCompleted))
 }
 
 fn of_job(observed: &Observed<'_>, service: &Service, total: Option<u64>) -> Progress {
@@ -288,11 +302,9 @@ fn of_canary_step(
     service: &Service,
     message: &str,
 ) -> Progress {
-    let wanted: Vec<&&Task> = observed.tasks.iter().filter(|task| is_wanted(task)).collect();
-    let all_run = wanted.len() as u64 >= counted.wanted
-        && wanted.iter().all(|task| state_of(task) == TaskState::Running);
     let is_holding = is_holding(service);
-    let convergence = if all_run && awaits_promotion(service) {
+    let convergence = if awaits_promotion(service) && is_at_rest(observed, service, counted.wanted)
+    {
         Convergence::AwaitsPromotion
     } else {
         Convergence::Pending
@@ -306,6 +318,26 @@ fn of_canary_step(
         has_started: false,
         ..counted
     }
+}
+
+/// Whether each of the `wanted` slots runs its task, or has one that fails or finds no node. Tasks
+/// of the stable spec may never run: the canary may be the fix.
+fn is_at_rest(observed: &Observed<'_>, service: &Service, wanted: u64) -> bool {
+    let mut slots: BTreeMap<(u64, &str), Vec<&Task>> = BTreeMap::new();
+    for task in observed.tasks.iter().filter(|task| task.desired_state() != TaskState::Remove) {
+        let node = if is_global(service) { task.node_id.as_str() } else { "" };
+        slots.entry((task.slot, node)).or_default().push(task);
+    }
+    let is_at_rest = |tasks: &Vec<&Task>| {
+        let mut starting =
+            tasks.iter().filter(|task| is_wanted(task) && state_of(task) != TaskState::Running);
+        starting.all(|new| {
+            let has_error = new.status.as_ref().is_some_and(|status| !status.err.is_empty());
+            let is_restart = |old: &&Task| old.spec == new.spec && ended_by_itself(old);
+            has_error || tasks.iter().any(is_restart)
+        })
+    };
+    slots.len() as u64 >= wanted && slots.values().all(is_at_rest)
 }
 
 /// Combines what was counted with the status of the update.

@@ -1,18 +1,18 @@
 //! Adds a planned deployment to the history of its stack.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use skep_proto::{
     prost_types::Timestamp,
     skep::{Deployment, DeploymentState, StackContent, StackService},
-    swarmkit::{Network, Service},
+    swarmkit::{Network, Service, ServiceSpec},
 };
 use skep_store::Tables;
 
 use crate::{
     Refused, Swarm, Write,
-    compare::{is_working, take_credentials, written_spec},
-    content::indexes,
+    compare::{has_spec, is_working, take_credentials, written_spec},
+    content::{indexes, name},
     history::{DEPLOYMENTS_MAX, History, Record, configs},
     rollout::finished,
     swarm::{name_of, of_stack},
@@ -146,11 +146,14 @@ fn changed_by_others(
     now: Timestamp,
 ) -> Option<Record> {
     let last = history.records.first();
-    // What an unfinished or failed deployment has left is not worth returning to.
-    if last.is_some_and(|last| !last.deployment.has_worked || last.is_live(swarm.tables)) {
+    if last.is_some_and(|last| last.is_live(swarm.tables)) {
         return None;
     }
-    let content = live_content(swarm.tables, stack, last);
+    let follows_failure = last.is_some_and(|last| !last.deployment.has_worked);
+    let mut content = live_content(swarm.tables, stack, last);
+    if follows_failure {
+        content = with_fixes(swarm, history, content)?;
+    }
     if content.services.is_empty() {
         return None;
     }
@@ -163,8 +166,51 @@ fn changed_by_others(
         has_copy: true,
         ..Deployment::default()
     };
-    set_outcome(swarm, &mut deployment);
+    if follows_failure {
+        deployment.has_worked = true;
+        deployment.set_state(DeploymentState::Complete);
+    } else {
+        set_outcome(swarm, &mut deployment);
+    }
     Some(Record::new(deployment, content))
+}
+
+/// The stack to return to if somebody has fixed a service after a failed deployment: the `live`
+/// services that work, and the others as they last did. `None` without such a fix: what a failed
+/// deployment has left is not worth returning to.
+fn with_fixes(swarm: Swarm<'_>, history: &History, mut live: StackContent) -> Option<StackContent> {
+    let tables = swarm.tables;
+    let failed = history.records.iter().take_while(|record| !record.deployment.has_worked).count();
+    let good = history.records.get(failed).and_then(|record| record.content(tables));
+    let recent =
+        history.records.iter().take(failed + 1).filter_map(|record| record.content(tables));
+    let mut deployed: HashMap<&str, Vec<&ServiceSpec>> = HashMap::new();
+    for spec in recent.flat_map(|content| &content.services).filter_map(|own| own.spec.as_ref()) {
+        deployed.entry(name(Some(spec))).or_default().push(spec);
+    }
+    let earlier = good.map(|good| indexes(&good.services)).unwrap_or_default();
+    let mut has_fix = false;
+    live.services.retain_mut(|own| {
+        let Some(service) = swarm.service(name(own.spec.as_ref())) else { return false };
+        if is_working(swarm, service) {
+            let mut specs = deployed.get(name_of(&**service)).into_iter().flatten();
+            has_fix |= !specs.any(|spec| has_spec(tables, service, spec));
+            return true;
+        }
+        let Some((good, index)) = good.zip(earlier.get(name_of(&**service))) else { return false };
+        own.clone_from(&good.services[*index]);
+        true
+    });
+    if let Some(good) = good {
+        for (names, more) in
+            [(&mut live.secrets, &good.secrets), (&mut live.configs, &good.configs)]
+        {
+            names.extend(more.iter().cloned());
+            names.sort_unstable();
+            names.dedup();
+        }
+    }
+    has_fix.then_some(live)
 }
 
 /// The stack as it is, with what only the file of the `last` deployment has said.

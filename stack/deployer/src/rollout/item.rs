@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use skep_objects::service::is_job_spec;
+use skep_objects::service::{is_job_spec, replacement_time};
 use skep_proto::{
     canary::step_message,
     skep::{ChangeAction, DependencyCondition, ServiceProgress},
-    swarmkit::{Service, ServiceSpec, TaskState, Version, update_status::UpdateState},
+    swarmkit::{
+        Service, ServiceSpec, TaskState, UpdateConfig, Version, update_status::UpdateState,
+    },
 };
 use tokio::time::Instant;
 
@@ -210,9 +212,13 @@ impl Item {
 
     /// How long its update may pause by design.
     pub fn update_pause(&self) -> Duration {
-        let update = self.spec.update.as_ref();
-        let delay = update.and_then(|update| Duration::try_from(update.delay?).ok());
-        delay.unwrap_or_default().saturating_add(monitor(update))
+        let pause = |config: &UpdateConfig| {
+            let delay = config.delay.and_then(|delay| Duration::try_from(delay).ok());
+            delay.unwrap_or_default().saturating_add(monitor(Some(config)))
+        };
+        let update = pause(&self.spec.update.unwrap_or_default());
+        let rollback = self.spec.rollback.as_ref().map(pause).unwrap_or_default();
+        update.max(rollback).saturating_add(replacement_time(&self.spec))
     }
 
     /// Whether it is far enough for a service that depends on it.

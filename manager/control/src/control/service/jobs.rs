@@ -8,7 +8,9 @@ use skep_objects::{
 };
 use skep_proto::{
     prost_types::Timestamp,
-    swarmkit::{JobStatus, Service, Version, service_spec::Mode},
+    swarmkit::{
+        JobStatus, Service, UpdateStatus, Version, service_spec::Mode, update_status::UpdateState,
+    },
 };
 use skep_store::Tables;
 
@@ -32,6 +34,13 @@ pub(super) fn set_status(
         service.job_status.get_or_insert(JobStatus {
             job_iteration: Some(Version::default()),
             last_execution: None,
+        });
+        // Without a completed update, Docker's CLI waits for the next run.
+        service.update_status = Some(UpdateStatus {
+            state: UpdateState::Completed.into(),
+            started_at: Some(now),
+            completed_at: Some(now),
+            message: "the job runs on its schedule".into(),
         });
     } else {
         let last = service.job_status.and_then(|status| status.job_iteration);

@@ -38,7 +38,7 @@ pub use prospective::prospective;
 pub use statuses::status;
 pub(super) use statuses::statuses;
 pub(super) use update::update;
-pub use update::{replace, revert};
+pub use update::{NextService, SpecChange, next_service, replace, revert};
 
 /// One service; on request with the defaults that apply where its spec says nothing.
 pub(super) async fn get(
@@ -112,7 +112,8 @@ pub fn insert(tx: &mut Tx, id: String, spec: &ServiceSpec) -> Result<Arc<Service
     Ok(tx.create(with_static_ports(new_service(tx, id, spec, tx.now())?))?)
 }
 
-fn new_service(
+/// A new service with a valid spec, before it is stored.
+pub fn new_service(
     tables: &Tables,
     id: String,
     spec: &ServiceSpec,

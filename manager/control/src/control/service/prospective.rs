@@ -1,6 +1,5 @@
 //! A service as creating or updating it would store it: checked in the same way, and not stored.
 
-use skep_orchestrator::canary;
 use skep_proto::{
     prost_types::Timestamp,
     swarmkit::{Service, ServiceSpec, Version},
@@ -9,7 +8,7 @@ use skep_store::{By, Kind, Object, StoreError, Tables};
 
 use super::{
     super::{errors::ControlError, validate, wanted},
-    update::advanced,
+    update::{SpecChange, next_service},
 };
 
 /// The placeholder for the ID that a service would get. Real IDs are longer.
@@ -36,11 +35,9 @@ pub fn prospective(
         let (stored, given) = (stored.index, given.index);
         return Err(StoreError::OutOfSequence { kind, id, stored, given }.into());
     }
-    let mut next = advanced(service, spec)?;
-    super::fits(tables, spec, &next.id)?;
-    canary::begin(tables, service, &mut next, 0, Timestamp::default())?;
-    super::jobs::set_status(tables, Some(service), &mut next, Timestamp::default())?;
-    Ok(next)
+    let next = next_service(tables, service, spec, SpecChange::Update, 0, Timestamp::default())?;
+    super::fits(tables, spec, &service.id)?;
+    Ok(next.service)
 }
 
 fn created(tables: &Tables, spec: &ServiceSpec) -> Result<Service, ControlError> {

@@ -19,7 +19,7 @@ use skep_proto::{
     },
 };
 
-use skep_store::Tx;
+use skep_store::{Tables, Tx};
 
 use super::super::{ControlService, at_version, errors::ControlError, validate, wanted};
 
@@ -63,7 +63,46 @@ fn return_to_previous(
     }
     let mut service = old.clone();
     roll_back(&mut service, tx.now())?;
-    store(tx, old, service, None)
+    super::jobs::set_status(tx, Some(old), &mut service, tx.now())?;
+    store(tx, old, NextService { service, canary: None })
+}
+
+/// How a service gets its next spec.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SpecChange {
+    /// An update, with canaries if the spec asks for them.
+    Update,
+    /// A return to a spec that it has had before. That needs no canaries, and it stays sticky.
+    Revert,
+}
+
+/// A service with its next spec, before it is stored.
+pub struct NextService {
+    /// The service.
+    pub service: Service,
+    canary: Option<Canary>,
+}
+
+/// Applies every rule about the change from `old` to a valid `spec`. Writes, dry runs and the plans
+/// of deployments all call this. `version` is that of the store, and matters only for a write.
+pub fn next_service(
+    tables: &Tables,
+    old: &Service,
+    spec: &ServiceSpec,
+    change: SpecChange,
+    version: u64,
+    now: Timestamp,
+) -> Result<NextService, ControlError> {
+    let mut service = advanced(old, spec)?;
+    let canary = match change {
+        SpecChange::Update => canary::begin(tables, old, &mut service, version, now)?,
+        SpecChange::Revert => {
+            keep_sticky(&mut service);
+            None
+        }
+    };
+    super::jobs::set_status(tables, Some(old), &mut service, now)?;
+    Ok(NextService { service, canary })
 }
 
 /// Gives a service its next spec, which is valid.
@@ -72,27 +111,17 @@ pub fn replace(
     old: Service,
     spec: &ServiceSpec,
 ) -> Result<Arc<Service>, ControlError> {
-    let mut service = advanced(&old, spec)?;
-    let canary = canary::begin(tx, &old, &mut service, tx.version(), tx.now())?;
-    store(tx, &old, service, canary)
+    store(tx, &old, next_service(tx, &old, spec, SpecChange::Update, tx.version(), tx.now())?)
 }
 
-/// Gives a service a valid spec that it has had before. That needs no canaries, and the service
-/// stays sticky.
+/// Gives a service a valid spec that it has had before.
 pub fn revert(tx: &mut Tx, old: Service, spec: &ServiceSpec) -> Result<Arc<Service>, ControlError> {
-    let mut service = advanced(&old, spec)?;
-    keep_sticky(&mut service);
-    store(tx, &old, service, None)
+    store(tx, &old, next_service(tx, &old, spec, SpecChange::Revert, tx.version(), tx.now())?)
 }
 
-fn store(
-    tx: &mut Tx,
-    old: &Service,
-    mut service: Service,
-    canary: Option<Canary>,
-) -> Result<Arc<Service>, ControlError> {
+fn store(tx: &mut Tx, old: &Service, next: NextService) -> Result<Arc<Service>, ControlError> {
+    let NextService { service, canary } = next;
     super::fits(tx, &service.spec.clone().unwrap_or_default(), &service.id)?;
-    super::jobs::set_status(tx, Some(old), &mut service, tx.now())?;
     let service = tx.update(with_static_ports(service))?;
     record_new_spec(tx, old, &service, canary.as_ref())?;
     Ok(service)
@@ -137,7 +166,7 @@ fn allowed(own: &ServiceSpec, given: &ServiceSpec) -> Result<(), ControlError> {
 
 /// The service with its next spec. The version of that is the one of the service that the client
 /// saw: it tells tasks of this spec from older ones.
-pub(super) fn advanced(old: &Service, spec: &ServiceSpec) -> Result<Service, ControlError> {
+fn advanced(old: &Service, spec: &ServiceSpec) -> Result<Service, ControlError> {
     allowed(&old.spec.clone().unwrap_or_default(), spec)?;
     let mut spec = spec.clone();
     autoscale::keep_replicas_in_update(&mut spec, old.spec.as_ref().and_then(autoscale::replicas));

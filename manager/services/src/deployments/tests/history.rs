@@ -106,3 +106,18 @@ async fn a_secret_that_no_deployment_knows_survives_a_rollback_and_a_cleared_his
     assert!(world.deployer.apply(&writes, &Default::default()).await.is_ok());
     assert!(world.named::<Secret>("unused").is_some());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_keeps_a_fix_that_was_made_between_two_failed_deployments() {
+    // The fix is for the broken service, or for the other one.
+    for (fixed, expected) in [("a", ["fix", "app:1"]), ("b", ["app:1", "fix"])] {
+        let world = World::new().await;
+        let stack = |image| shop([service("a", image), service("b", "app:1")]);
+        world.succeed(&stack("app:1")).await;
+        assert_ne!(world.deploy(&stack(CRASHES)).await.error, "");
+        world.hotfix(fixed, "fix").await;
+        assert_ne!(world.deploy(&stack(MISSING)).await.error, "");
+        world.succeed(&rollback()).await;
+        assert_eq!(world.images(), expected);
+    }
+}

@@ -35,6 +35,7 @@ use crate::deployments::Deployer;
 /// The images that workers treat specially. Any other runs until it is stopped.
 pub const EXITS: &str = "exits";
 pub const CRASHES: &str = "crashes";
+pub const MISSING: &str = "missing";
 
 pub struct World {
     pub store: Store,
@@ -276,11 +277,15 @@ async fn work(store: Store, clock: Clock, starts: Arc<Mutex<BTreeMap<String, usi
                         .entry(task.service_annotations.clone().unwrap().name)
                         .or_default() += 1;
                 }
-                let err = if next == TaskState::Failed { "exit status 1" } else { "" }.into();
+                let err = match next {
+                    TaskState::Failed => "exit status 1",
+                    TaskState::Rejected => "no such image",
+                    _ => "",
+                };
                 task.status = Some(TaskStatus {
                     state: next.into(),
                     timestamp: Some(tx.now()),
-                    err,
+                    err: err.into(),
                     ..Default::default()
                 });
                 tx.update(task)?;
@@ -299,6 +304,7 @@ fn next_state(task: &Task) -> Option<TaskState> {
         (_, desired) if desired > TaskState::Complete => TaskState::Shutdown,
         (TaskState::Running, _) if container.image.starts_with(EXITS) => TaskState::Complete,
         (TaskState::Running, _) if container.image == CRASHES => TaskState::Failed,
+        _ if container.image == MISSING => TaskState::Rejected,
         (_, desired) => desired.clamp(TaskState::Ready, TaskState::Running),
     };
     (next > now).then_some(next)

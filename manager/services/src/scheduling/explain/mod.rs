@@ -14,9 +14,10 @@ use std::{collections::HashMap, sync::Arc, time::SystemTime};
 use skep_objects::{
     cron::as_job,
     names,
-    task::{is_wanted, state},
+    successor::predecessor,
+    task::{is_alive, is_wanted, state},
 };
-use skep_orchestrator::{MoveReport, predecessors};
+use skep_orchestrator::{MoveReport, predecessors, restart_of};
 use skep_proto::{
     skep::{ExplainResponse, PlacementExplanation, TaskExplanation},
     sticky::pinned_node,
@@ -24,7 +25,7 @@ use skep_proto::{
 };
 use skep_scheduler::{
     GroupKey, GroupSpec, NodeIndex, STOP_FIRST, SchedulerState, explain_placement,
-    waits_for_predecessor,
+    waits_for_predecessor, without_tasks,
 };
 use skep_store::{Object as _, Tables};
 
@@ -108,6 +109,12 @@ impl Explained<'_> {
             reason.text.clone_from(&status.err);
             reason.hints.extend(workloads::notes::release_hints(self.tables, &slot));
         }
+        if let Some(restart) = restart_of(self.tables, task) {
+            reason = reason::after_failure(&restart, reason, self.now);
+        }
+        if predecessor(task).is_some() && is_alive(task) {
+            reason.text.push_str("; the old task keeps running meanwhile");
+        }
         TaskExplanation {
             task_id: task.id.clone(),
             slot: task.slot,
@@ -138,7 +145,11 @@ impl Explained<'_> {
         let key = GroupKey::of(task, id);
         let Explained { tables, now, state, placements, seen, .. } = self;
         Some(*seen.entry((key, only)).or_insert_with(|| {
-            let mut placement = explain_placement(state, &GroupSpec::of(task, key), only);
+            // A successor may use the room of the task that it replaces.
+            let shared = predecessor(task).and_then(|old| tables.get::<Task>(&old).cloned());
+            let mut placement = without_tasks(state, shared.as_slice(), *now, |state| {
+                explain_placement(state, &GroupSpec::of(task, key), only)
+            });
             if placement.nodes_suitable == 0
                 && waits_for_predecessor(state, task, &predecessors(tables, task), *now)
             {

@@ -1,5 +1,7 @@
 //! The reason for a task's state in one sentence, with hints. For pending tasks see `placement`.
 
+use std::time::SystemTime;
+
 use skep_input::duration::duration_text;
 use skep_objects::{
     cron::is_scheduled,
@@ -7,11 +9,10 @@ use skep_objects::{
     settings::ServiceSettings,
     task::{self, is_wanted},
 };
-use skep_orchestrator::{NoRestartReason, empty_slot_reason};
+use skep_orchestrator::{NoRestartReason, Restart, empty_slot_reason};
 use skep_proto::{
     leaving,
     lost_nodes::{LOST_AFTER_LABEL, held_reason},
-    prost_types::Duration,
     swarmkit::{
         Network, Node, Service, Task, TaskState, node_spec, node_status, task_spec::Runtime,
     },
@@ -79,7 +80,9 @@ fn of_state(tables: &Tables, task: &Task) -> Reason {
             ),
             None => Reason::of("its node is preparing it"),
         },
-        TaskState::Ready if task.desired_state <= TaskState::Ready as i32 => not_due(task),
+        TaskState::Ready if task.desired_state <= TaskState::Ready as i32 => {
+            Reason::of("it is prepared, and starts when the old task has stopped")
+        }
         TaskState::Ready => Reason::of("it is prepared and will start now"),
         TaskState::Starting => Reason::with(
             "it is starting",
@@ -94,7 +97,7 @@ fn of_state(tables: &Tables, task: &Task) -> Reason {
         },
         TaskState::Complete => Reason::of("it completed its work; nothing to do"),
         TaskState::Shutdown => Reason::of("it was stopped"),
-        TaskState::Failed | TaskState::Rejected => ended(state, err),
+        TaskState::Failed | TaskState::Rejected => ended("it", state, err),
         TaskState::Orphaned => Reason::of("its node was down for 24 hours, or was removed"),
         TaskState::Remove => Reason::of("it will be removed"),
     }
@@ -164,19 +167,35 @@ pub fn network_without_address<'t>(tables: &Tables, task: &'t Task) -> Option<&'
     skep_allocator::network_without_address(node, task).filter(|_| may_lack)
 }
 
-fn not_due(task: &Task) -> Reason {
-    let delay = task.spec.as_ref().and_then(|s| s.restart.as_ref()).and_then(|r| r.delay);
-    match delay {
-        Some(Duration { seconds, .. }) if seconds > 0 => Reason::of(format!(
-            "it is prepared, and starts when the old task has stopped and the restart delay of {seconds} s is over"
-        )),
-        _ => Reason::of("it is prepared, and starts when the old task has stopped"),
-    }
+/// Puts the failure of the slot's previous task before the `reason` of the task that restarts it.
+pub fn after_failure(restart: &Restart<'_>, reason: Reason, now: SystemTime) -> Reason {
+    let status = restart.failed.status.clone().unwrap_or_default();
+    let mut cause = match status.state() {
+        TaskState::Complete => Reason::with(
+            "the last task exited with code 0",
+            "if its command is meant to end, use a job or `--restart-condition on-failure`",
+        ),
+        state => ended("the last task", state, &status.err),
+    };
+    let wait = restart.due_at.duration_since(now).unwrap_or_default();
+    let next = match wait.as_millis().div_ceil(1000) {
+        0 => reason.text,
+        seconds => format!("next attempt in {seconds} s"),
+    };
+    cause.text = format!("{}; {next}", cause.text);
+    let hints: Vec<String> =
+        reason.hints.into_iter().filter(|hint| !cause.hints.contains(hint)).collect();
+    cause.hints.extend(hints);
+    cause
 }
 
-fn ended(state: TaskState, err: &str) -> Reason {
-    let what = if state == TaskState::Failed { "it failed" } else { "its node rejected it" };
-    let text = if err.is_empty() { what.to_owned() } else { format!("{what}: {err}") };
+fn ended(subject: &str, state: TaskState, err: &str) -> Reason {
+    let what = if state == TaskState::Failed {
+        format!("{subject} failed")
+    } else {
+        format!("its node rejected {subject}")
+    };
+    let text = if err.is_empty() { what } else { format!("{what}: {err}") };
     let hint = if err.contains(VXLAN_EXISTS_ERROR) {
         "another interface on its node had the network's VXLAN ID; run `ip link show type vxlan` there, \
          and `ip link delete NAME` if one is down and its name begins with vx-"

@@ -306,3 +306,45 @@ async fn services_that_depend_on_a_canary_are_not_deployed_before_or_after_its_a
         assert_eq!(world.starts("worker"), 1);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_promotion_needs_the_whole_time_without_a_bad_or_missing_result() {
+    for bad in [vec![1.0], vec![]] {
+        let world = holding(GATED).await;
+        for _ in 0..4 {
+            for (result, seconds) in [(vec![0.0], 40), (bad.clone(), 6)] {
+                *world.metric.lock() = result;
+                pass(seconds).await;
+            }
+        }
+        assert_eq!(world.running_images("web"), "a a a b");
+        *world.metric.lock() = vec![0.0];
+        pass(90).await;
+        assert_eq!(world.running_images("web"), "b b b b");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_without_data_fails_at_the_deadline_unless_the_operator_promotes_it() {
+    let world = holding(&[GATED, &["skep.progress-deadline=1m"]].concat()).await;
+    pass(100).await;
+    let expected = "update paused due to no progress for 1m: the query has no data";
+    assert!(world.message("web").starts_with(expected), "{}", world.message("web"));
+
+    let world = holding(&[&GATED[..1], &GATED[2..], &["skep.progress-deadline=1m"]].concat()).await;
+    pass(200).await;
+    assert!(world.message("web").starts_with("canary step 1"), "{}", world.message("web"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stack_that_changes_the_port_of_a_canary_is_refused_before_its_first_change() {
+    let world = World::new().await;
+    let stack = |image, port| {
+        shop([
+            labelled("api", image, 1, &[]),
+            labelled("web", image, 2, &["skep.canary=1"]).port(port),
+        ])
+    };
+    world.succeed(&stack("a", 80)).await;
+    assert!(world.refusal(&stack("b", 81)).await.contains("canaries share the ports"));
+}

@@ -172,3 +172,14 @@ async fn a_job_that_loses_its_schedule_by_mistake_does_not_run() {
         .await;
     assert_eq!(world.starts("job"), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_run_that_cannot_start_takes_the_corrected_spec() {
+    let world = World::new().await;
+    let job = || labelled("job", EXITS, 1, &["skep.cron=@hourly"]).job().never_restarted();
+    world.create("job", job().constraint("node.labels.typo==1")).await;
+    assert_eq!(run_now(&world).await, Ok(1));
+    pass(10).await;
+    world.change("job", |spec| *spec = job().0.spec.unwrap()).await;
+    assert_eq!((runs(&world), world.starts("job")), ("succeeded".into(), 1));
+}

@@ -76,3 +76,13 @@ async fn start_first_has_no_more_leaving_tasks_than_its_parallelism() {
         .await;
     assert_eq!((leaving(&world), world.running_images("web")), (1, "web:1 web:1 web:2".into()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_drain_delay_does_not_count_against_the_deadline_of_a_deployment() {
+    let world = World::new().await;
+    for image in ["a", "b"] {
+        let mut request = world::shop([labelled("web", image, 2, &["skep.drain-delay=1m"])]);
+        request.progress_deadline = Duration::from_secs(2).try_into().ok();
+        world.succeed(&request).await;
+    }
+}

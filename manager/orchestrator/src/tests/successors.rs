@@ -1,0 +1,175 @@
+//! In a stop-first update, the old task runs until the new one is prepared.
+
+use std::sync::Arc;
+
+use skep_objects::{labels::PREPARE_FIRST, successor::has_never_run};
+use skep_proto::{
+    ids::ServiceId,
+    swarmkit::{
+        GlobalService, RestartPolicy, ServiceSpec, Task, TaskState,
+        restart_policy::RestartCondition, service_spec::Mode, update_config::FailureAction,
+        update_status::UpdateState,
+    },
+};
+
+use super::{
+    recovery::roll_back,
+    world::{Image, World, replicated, seconds, set_image, set_label, wire_seconds, with_mode},
+};
+
+/// A replicated and a global service with each restart policy.
+fn specs() -> impl Iterator<Item = ServiceSpec> {
+    let policies = [
+        RestartPolicy { condition: RestartCondition::Any.into(), ..Default::default() },
+        RestartPolicy { condition: RestartCondition::None.into(), ..Default::default() },
+        RestartPolicy {
+            condition: RestartCondition::OnFailure.into(),
+            max_attempts: 2,
+            ..Default::default()
+        },
+    ];
+    policies.into_iter().flat_map(|policy| {
+        [replicated(2), with_mode(Mode::Global(GlobalService {}))].map(|mut spec| {
+            spec.task.as_mut().unwrap().restart = Some(policy);
+            spec
+        })
+    })
+}
+
+struct Scene {
+    world: World,
+    web: ServiceId,
+    /// The tasks of the first spec.
+    old: Vec<Arc<Task>>,
+}
+
+impl Scene {
+    async fn new(spec: ServiceSpec) -> Scene {
+        let mut world = World::of(2).await;
+        world.images.insert("missing".into(), Image::Rejected);
+        world.images.insert("slow".into(), Image::NeverStarts);
+        let web = world.add_service("web", spec).await;
+        world.settle().await;
+        Scene { old: world.running(web), world, web }
+    }
+
+    async fn release(&mut self, image: &str) {
+        self.world.update(self.web, |spec| set_image(spec, image)).await;
+        self.world.pass(seconds(60)).await;
+    }
+
+    #[track_caller]
+    fn assert_untouched(&self, state: UpdateState) {
+        assert_eq!(self.world.running(self.web), self.old);
+        assert_eq!(self.world.update_state(self.web), state);
+    }
+}
+
+#[tokio::test]
+async fn the_old_task_runs_during_the_pull_and_under_a_new_leader() {
+    for spec in specs() {
+        let mut scene = Scene::new(spec).await;
+        scene.release("slow").await;
+        scene.world.change_leader();
+        scene.world.pass(seconds(600)).await;
+        scene.assert_untouched(UpdateState::Updating);
+        let Scene { mut world, web, .. } = scene;
+        assert_eq!(world.wanted(web).len(), 3);
+        world.images.remove("slow");
+        world.pass(seconds(60)).await;
+        assert_eq!(world.running_images(web), "slow");
+        assert_eq!((world.wanted(web).len(), world.update_state(web)), (2, UpdateState::Completed));
+    }
+}
+
+#[tokio::test]
+async fn a_missing_image_fails_the_update_by_its_action_and_stops_nothing() {
+    for (action, state) in [
+        (FailureAction::Pause, UpdateState::Paused),
+        (FailureAction::Rollback, UpdateState::RollbackCompleted),
+        (FailureAction::Continue, UpdateState::Completed),
+    ] {
+        for mut spec in specs() {
+            spec.update.as_mut().unwrap().set_failure_action(action);
+            let mut scene = Scene::new(spec).await;
+            scene.release("missing").await;
+            scene.assert_untouched(state);
+            scene.release("v2").await;
+            assert_eq!(scene.world.running_images(scene.web), "v2");
+        }
+    }
+}
+
+#[tokio::test]
+async fn attempts_follow_the_restart_policy() {
+    for (mut spec, expected) in specs().step_by(2).zip([12..15, 1..2, 3..4]) {
+        spec.mode = replicated(1).mode;
+        spec.update.as_mut().unwrap().set_failure_action(FailureAction::Continue);
+        let mut scene = Scene::new(spec).await;
+        scene.world.history_limit(100).await;
+        scene.release("missing").await;
+        scene.world.change_leader();
+        scene.world.settle().await;
+        let attempts = scene.world.tasks(scene.web).len() - 1;
+        assert!(expected.contains(&attempts), "{attempts}, not {expected:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_rollback_or_another_update_drops_only_the_successor() {
+    for image in ["slow", "missing"] {
+        for spec in specs() {
+            let mut scene = Scene::new(spec).await;
+            scene.release(image).await;
+            roll_back(&scene.world, scene.web).await;
+            scene.world.pass(seconds(60)).await;
+            scene.assert_untouched(UpdateState::RollbackCompleted);
+            assert_eq!(scene.world.wanted(scene.web), scene.old);
+            scene.release("slow").await;
+            scene.release("missing").await;
+            scene.assert_untouched(UpdateState::Paused);
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_old_task_runs_through_the_restart_delay_of_its_successor() {
+    let mut spec = replicated(1);
+    let policy = RestartPolicy { delay: wire_seconds(100), ..Default::default() };
+    spec.task.as_mut().unwrap().restart =
+        Some(RestartPolicy { condition: RestartCondition::Any.into(), ..policy });
+    let mut scene = Scene::new(spec).await;
+    scene.release("missing").await;
+    scene.world.images.remove("missing");
+    for _ in 0..20 {
+        scene.world.pass(seconds(10)).await;
+        assert_eq!(scene.world.running(scene.web).len(), 1);
+    }
+    assert_eq!(scene.world.running_images(scene.web), "missing");
+}
+
+#[tokio::test]
+async fn a_failed_successor_does_not_make_a_finished_task_run_again() {
+    let spec = specs().nth(2).unwrap();
+    let mut scene = Scene::new(spec).await;
+    scene.release("missing").await;
+    let Scene { mut world, web, old } = scene;
+    roll_back(&world, web).await;
+    world.pass(seconds(60)).await;
+    for task in &old {
+        world.end(&task.id, TaskState::Complete).await;
+    }
+    world.settle().await;
+    world.change_leader();
+    world.pass(seconds(60)).await;
+    assert_eq!(world.tasks(web).iter().filter(|task| !has_never_run(task)).count(), 2);
+}
+
+#[tokio::test]
+async fn a_label_stops_the_old_task_at_once() {
+    let mut scene = Scene::new(replicated(1)).await;
+    scene.release("slow").await;
+    scene.world.update(scene.web, |spec| set_label(spec, PREPARE_FIRST, "false")).await;
+    scene.world.settle().await;
+    assert_eq!(scene.world.running(scene.web), []);
+}

@@ -1,0 +1,74 @@
+//! Stop-first updates with the real scheduler, where the new task needs the room of the old one.
+
+use super::*;
+use crate::deployments::tests::world::{CRASHES, MISSING, shop};
+
+/// Services that have a task on each of the two nodes, and no room for another one.
+fn without_room() -> [Wanted; 4] {
+    let host_port = |spec: &mut ServiceSpec| {
+        let port = &mut spec.endpoint.as_mut().unwrap().ports[0];
+        port.set_publish_mode(port_config::PublishMode::Host);
+    };
+    let one_per_node =
+        |task: &mut TaskSpec| task.placement.get_or_insert_default().max_replicas = 1;
+    [
+        labelled("web", "a", 2, &[]).port(80).with(host_port),
+        labelled("web", "a", 2, &[]).port(80).with(host_port).global(),
+        labelled("web", "a", 2, &["skep.sticky=true"]).port(80).with(host_port),
+        labelled("web", "a", 2, &[]).with_task(one_per_node),
+    ]
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_image_stops_nothing_and_the_next_update_succeeds() {
+    for wanted in without_room() {
+        let world = World::new().await;
+        world.create("web", wanted).await;
+        let old = world.running("web");
+        world.hotfix("web", MISSING).await;
+        assert_eq!((old.len(), &world.running("web")), (2, &old));
+        assert!(world.message("web").starts_with("update paused"), "{}", world.message("web"));
+        let explained = world.explained("web");
+        assert!(explained.contains("no such image"), "{explained}");
+        world.hotfix("web", "b").await;
+        assert_eq!((world.running_images("web").as_str(), world.starts("web")), ("b b", 4));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_constraint_that_no_node_meets_stops_nothing() {
+    let world = World::new().await;
+    world.create("web", labelled("web", "a", 1, &[])).await;
+    let typo = labelled("web", "a", 1, &[]).constraint("node.labels.typo==1").0.spec.unwrap();
+    world.change("web", |spec| *spec = typo).await;
+    assert_eq!((world.running_images("web").as_str(), world.starts("web")), ("a", 1));
+    assert!(world.explained("web").contains("the old task keeps running"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deployment_that_continues_after_failures_does_not_succeed_with_the_old_tasks() {
+    let world = World::new().await;
+    let stack = |image| {
+        shop([labelled("web", image, 1, &[]).with(|spec| {
+            let update = spec.update.get_or_insert_default();
+            update.set_failure_action(update_config::FailureAction::Continue);
+        })])
+    };
+    world.succeed(&stack("a")).await;
+    let error = world.deploy(&stack(MISSING)).await.error;
+    assert!(error.contains("keep the old spec, because the new ones fail: no such"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_explanation_of_a_crash_loop_begins_with_the_error() {
+    let world = World::new().await;
+    let slowly = |task: &mut TaskSpec| {
+        let restart = task.restart.get_or_insert_default();
+        restart.set_condition(restart_policy::RestartCondition::Any);
+        restart.delay = Duration::from_secs(30).try_into().ok();
+    };
+    world.create("web", labelled("web", CRASHES, 1, &[]).with_task(slowly)).await;
+    let explained = world.explained("web");
+    let expected = "reason: \"the last task failed: exit status 1; next attempt in 2";
+    assert!(explained.contains(expected), "{explained}");
+}

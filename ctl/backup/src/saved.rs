@@ -11,10 +11,8 @@ use skep_deployer::{
     payload::Payload,
     references::{Directory, by_name, names_used},
 };
-use skep_proto::{
-    canary::step_message,
-    swarmkit::{NetworkSpec, Service, ServiceSpec, StoreSnapshot, update_status::UpdateState},
-};
+use skep_objects::update_phase::UpdatePhase;
+use skep_proto::swarmkit::{NetworkSpec, Service, ServiceSpec, StoreSnapshot};
 
 use crate::selector::{Kind, Selector};
 
@@ -98,7 +96,7 @@ impl Saved {
     pub fn service_warning(&self, name: &str) -> Option<String> {
         let found = find(&self.objects.services, name).ok()?;
         stable_spec(found)?;
-        let update = if step_message(found).is_some() { "a canary" } else { "a failed" };
+        let update = if UpdatePhase::of(found).is_canary_step() { "a canary" } else { "a failed" };
         Some(format!(
             "the backup was made during {update} update of service {}; it gets the spec from before that update",
             one_line(found.name())
@@ -109,8 +107,11 @@ impl Saved {
 /// The previous spec of a service whose update has canaries or has failed. The new spec must not
 /// reach all tasks by a restore.
 fn stable_spec(service: &Service) -> Option<&ServiceSpec> {
-    let is_paused = service.update_status.as_ref()?.state() == UpdateState::Paused;
-    service.previous_spec.as_ref().filter(|_| is_paused || step_message(service).is_some())
+    let phase = UpdatePhase::of(service);
+    service
+        .previous_spec
+        .as_ref()
+        .filter(|_| phase == UpdatePhase::Failed || phase.is_canary_step())
 }
 
 fn find<'a, S: Stored>(objects: &'a [S], name: &str) -> Result<&'a S, Failure> {

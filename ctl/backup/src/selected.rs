@@ -14,8 +14,12 @@ use skep_deployer::{
     payload::{self, Payload},
     references::{Directory, by_id, without_missing},
 };
-use skep_proto::swarmkit::{
-    CreateNetworkRequest, CreateServiceRequest, NetworkSpec, Service, ServiceSpec, StoreSnapshot,
+use skep_proto::{
+    skep::SpecChange,
+    swarmkit::{
+        CreateNetworkRequest, CreateServiceRequest, NetworkSpec, Service, ServiceSpec,
+        StoreSnapshot,
+    },
 };
 
 use crate::{
@@ -150,7 +154,7 @@ async fn show_service(
     }
     let mut spec = by_id(&without_missing(&spec, &there), &there)?;
     keep_forced_updates(&mut spec, service.as_ref().and_then(|service| service.spec.as_ref()));
-    dry_run::show(session, service.as_ref(), &spec).await
+    dry_run::show(session, service.as_ref(), &spec, SpecChange::Update).await
 }
 
 async fn restore_service(session: &Session, spec: ServiceSpec) -> Result<&'static str, Failure> {

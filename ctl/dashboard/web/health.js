@@ -34,8 +34,7 @@ const isJob = (/** @type {Service} */ service) => service.mode.endsWith('job');
 export const isScheduled = (service) => service.scheduled;
 
 /** The message of a canary step that starts or holds; empty without one. @param {Service} service */
-export const canaryStep = (service) =>
-  service.update?.message.startsWith('canary step ') ? service.update.message : '';
+export const canaryStep = (service) => (service.update?.phase === 'canary update' ? service.update.message : '');
 
 /** What failed in the last hour, by service. */
 export const failuresByService = computed((tables) => {
@@ -93,11 +92,10 @@ function healthOf(service) {
   const health = (level, text, why = '') => ({ level, text, why, ...numbers });
   const why = stuck?.message || (isFailing ? (failures.last.error ?? '') : '');
 
-  const update = service.update?.state ?? '';
-  if (canaryStep(service) && !stuck) return health('busy', 'canary update', canaryStep(service));
+  const phase = service.update?.phase ?? '';
+  if (canaryStep(service) && !stuck) return health('busy', phase, canaryStep(service));
   if (isScheduled(service) && !current.length) return health('off', 'scheduled');
-  if (update.endsWith('paused'))
-    return health('bad', update === 'paused' ? 'update paused' : 'rollback paused', service.update?.message);
+  if (phase.endsWith('paused')) return health('bad', phase, service.update?.message);
   if (isJob(service)) {
     if (done >= wanted && !current.length) return health('off', 'complete');
     return why ? health('bad', 'job is not progressing', why) : health('busy', 'job runs');
@@ -106,8 +104,7 @@ function healthOf(service) {
   if (lost) return health('bad', 'tasks on lost nodes');
   if (service.mode === 'global' && !current.length) return health('bad', 'no suitable node');
   if (isFailing) return health('bad', 'keeps failing', why);
-  if (update === 'updating') return health('busy', 'updating');
-  if (update === 'rollback_started') return health('busy', 'rolling back');
+  if (phase) return health('busy', phase);
   if (wanted === 0 && !running) return health('off', 'scaled to 0');
   if (running < wanted) return health('busy', 'starting');
   return health('ok', 'running');

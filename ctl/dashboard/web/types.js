@@ -12,7 +12,7 @@
  *   engine_labels: Record<string, string>, daemon?: string, certificate_until: number}} SwarmNode
  *
  * @typedef {{published: number, target: number, protocol: string, mode: string}} Port
- * @typedef {{state: string, message: string, started: number, completed: number}} Update
+ * @typedef {{phase: string, state: string, message: string, started: number, completed: number}} Update
  *
  * @typedef {Named & {mode: string, replicas: number | null, image: string, version: number, previous_version: number,
  *   has_previous: boolean, scheduled: boolean, has_health_check: boolean, has_local_data: boolean,

@@ -2,7 +2,11 @@
 
 use serde_json::{Value, json};
 use skep_ctl_base::{errors::Failure, session::Session};
-use skep_proto::swarmkit::{Service, ServiceSpec};
+use skep_objects::spec_change::stored_spec;
+use skep_proto::{
+    skep::SpecChange,
+    swarmkit::{Service, ServiceSpec},
+};
 use skep_shapes as shapes;
 
 use crate::{
@@ -30,14 +34,16 @@ pub async fn show(
     session: &mut Session,
     service: Option<&Service>,
     spec: &ServiceSpec,
+    change: SpecChange,
 ) -> Result<(), Failure> {
     let own = service.and_then(|s| s.spec.as_ref());
     let old = own.map_or_else(|| json!({}), shapes::inspect::service_spec);
-    let new: Value = shapes::inspect::service_spec(spec);
+    let stored = stored_spec(&own.cloned().unwrap_or_default(), spec, change);
+    let new: Value = shapes::inspect::service_spec(&stored);
     let found = differences(&old, &new);
     if found.is_empty() {
         session.output.line("No changes.")?;
     }
     found.iter().map(Difference::line).try_for_each(|line| session.output.line(line))?;
-    plan::show(session, service, spec).await.map(drop)
+    plan::show(session, service, spec, change).await.map(drop)
 }

@@ -7,7 +7,7 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_proto::{
-    skep::{PlanRequest, PlanResponse, PlannedAction, PlannedTask},
+    skep::{PlanRequest, PlanResponse, PlannedAction, PlannedTask, SpecChange},
     swarmkit::{Service, ServiceSpec},
 };
 use tonic::Code;
@@ -29,11 +29,13 @@ pub async fn show(
     session: &mut Session,
     service: Option<&Service>,
     spec: &ServiceSpec,
+    change: SpecChange,
 ) -> Result<bool, Failure> {
     let request = session.connection.request(PlanRequest {
         service_id: service.map(|s| s.id.clone()).unwrap_or_default(),
         spec: Some(spec.clone()),
         service_version: service.and_then(|s| s.meta).and_then(|m| m.version),
+        change: change.into(),
     });
     let plan = match session.connection.scheduling().plan(request).await {
         Ok(reply) => reply.into_inner(),

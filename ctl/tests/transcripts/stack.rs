@@ -143,7 +143,7 @@ fn a_failure_names_the_service_and_the_way_back() {
 Creating network shop_default
 Creating secret shop_key
 Creating config shop_motd
-! Error: stack shop did not converge: cannot create service shop_db: no such port; 'skep stack rm shop' removes it
+! Error: stack shop did not converge: cannot create service shop_db: no such port; correct that, and deploy again
 exit 3
 "
     );

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use skep_objects::{
     service::is_job,
     successor::has_never_run,
-    task::{is_wanted, state},
+    task::{ended_by_itself, is_wanted, state},
 };
 use skep_proto::swarmkit::{Service, Task, TaskState, update_status::UpdateState};
 
@@ -38,6 +38,17 @@ pub(super) fn holders<'a>(service: &Service, tasks: &[&'a Arc<Task>]) -> Vec<&'a
 pub(super) fn awaits_rollback(service: &Service, tasks: &[&Arc<Task>]) -> bool {
     !tasks.iter().any(|task| is_wanted(task))
         && last_task(tasks).is_some_and(|last| is_rolled_back(service, last, tasks))
+}
+
+/// Whether the slot is down because tasks with the service's containers have failed there.
+pub(super) fn is_failing(service: &Service, tasks: &[&Arc<Task>]) -> bool {
+    let is_starting = |task: &Task| is_wanted(task) && state(task) < TaskState::Running as i32;
+    tasks.iter().rfind(|task| !is_starting(task)).is_some_and(|last| {
+        last.desired_state < TaskState::Remove as i32
+            && ended_by_itself(last)
+            && !has_completed(last)
+            && has_containers_of(service, last)
+    })
 }
 
 /// Whether the slot keeps its outdated task, because the new one has failed in this update as often

@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use skep_objects::{names, sticky::is_sticky, task::state};
+use skep_objects::{names, sticky::is_sticky, successor::predecessor, task::state};
 use skep_proto::swarmkit::{Service, Task, TaskState};
 use skep_store::Tables;
 
@@ -123,6 +123,10 @@ fn lowest_free(taken: &[u64], count: usize) -> Vec<u64> {
 fn by_priority(mut held: Vec<(u64, Vec<&Arc<Task>>)>) -> Vec<u64> {
     let runs =
         |tasks: &[&Arc<Task>]| tasks.iter().any(|task| state(task) == TaskState::Running as i32);
+    // A successor may never start, so its slot is worth as much as the task that runs there.
+    for (_, tasks) in &mut held {
+        tasks.retain(|task| predecessor(task).is_none());
+    }
     held.sort_by_key(|(slot, tasks)| (Reverse(runs(tasks)), *slot));
     let mut on_node: HashMap<&str, usize> = HashMap::new();
     let mut ranked: Vec<(usize, u64)> = Vec::with_capacity(held.len());

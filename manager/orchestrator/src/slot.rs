@@ -28,7 +28,7 @@ use skep_store::Tables;
 use super::{
     change::Change,
     dirty::differs_from,
-    holders::{awaits_rollback, has_no_attempt_left, holders},
+    holders::{awaits_rollback, has_no_attempt_left, holders, is_failing},
     job_run::retired_state,
     leaving,
     nodes::{Eligibility, eligibility_for, is_unavailable, job_eligibility, waits_until},
@@ -191,7 +191,9 @@ impl<'a> SlotState<'a> {
         let mut decision = Decision { in_progress: true, ..Decision::default() };
         let holders = self.holders();
         let newest_clean = || holders.iter().rev().find(|t| is_alive(t) && !self.is_dirty(t));
-        let is_updatable = !holders.is_empty() || awaits_rollback(self.service, &self.tasks);
+        let is_updatable = !holders.is_empty()
+            || awaits_rollback(self.service, &self.tasks)
+            || is_failing(self.service, &self.tasks);
         if !is_updatable || self.eligibility() != Eligibility::Eligible {
             return Replacement::default();
         }

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use skep_proto::swarmkit::{
-    NetworkAttachmentConfig, PortConfig, Service, ServiceSpec, port_config::PublishMode,
-    service_spec::Mode, task_spec::Runtime, update_config::UpdateOrder, update_status::UpdateState,
+    NetworkAttachmentConfig, PortConfig, Service, ServiceSpec, UpdateConfig,
+    port_config::PublishMode, service_spec::Mode, task_spec::Runtime, update_config::UpdateOrder,
 };
 
-use crate::settings::ServiceSettings;
+use crate::{settings::ServiceSettings, update_phase::UpdatePhase};
 
 /// The longest drain delay. It also delays the drain of a node.
 pub const DRAIN_DELAY_MAX: Duration = Duration::from_secs(60 * 60);
@@ -67,9 +67,17 @@ pub fn starts_first(spec: &ServiceSpec) -> bool {
 
 /// Whether an update or a rollback has not ended. A paused one has not.
 pub fn is_being_updated(service: &Service) -> bool {
-    use UpdateState::{Paused, RollbackPaused, RollbackStarted, Updating};
-    let state = service.update_status.as_ref().map(|status| status.state());
-    matches!(state, Some(Updating | Paused | RollbackStarted | RollbackPaused))
+    let phase = UpdatePhase::of(service);
+    phase != UpdatePhase::None && !phase.has_ended()
+}
+
+/// The settings for replacing tasks now: those for rollbacks during one, else those for updates.
+pub fn update_config(service: &Service) -> Option<&UpdateConfig> {
+    let spec = service.spec.as_ref()?;
+    match UpdatePhase::of(service) {
+        UpdatePhase::RollingBack => spec.rollback.as_ref(),
+        _ => spec.update.as_ref(),
+    }
 }
 
 /// The time that the spec allows for the replacement of one task: the drain delay and the stop

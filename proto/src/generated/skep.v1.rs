@@ -2227,6 +2227,7 @@ pub struct ServiceChange {
 pub struct WaitDeploymentRequest {
     #[prost(string, tag = "1")]
     pub stack: ::prost::alloc::string::String,
+    /// 0 for the newest one that has not ended.
     #[prost(uint64, tag = "2")]
     pub number: u64,
     /// The version of the last response; 0 at first.
@@ -2239,6 +2240,9 @@ pub struct WaitDeploymentResponse {
     pub deployment: ::core::option::Option<Deployment>,
     #[prost(uint64, tag = "2")]
     pub version: u64,
+    /// Whether it is stuck or holds, so that a later deployment would end it.
+    #[prost(bool, tag = "3")]
+    pub is_replaceable: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelDeploymentsRequest {
@@ -3866,6 +3870,8 @@ pub struct PlanRequest {
     pub service_version: ::core::option::Option<
         super::super::docker::swarmkit::v1::Version,
     >,
+    #[prost(enumeration = "SpecChange", tag = "4")]
+    pub change: i32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PlanResponse {
@@ -3909,6 +3915,39 @@ pub struct PlannedTask {
     pub node_id: ::prost::alloc::string::String,
     #[prost(string, tag = "7")]
     pub hostname: ::prost::alloc::string::String,
+}
+/// How a service gets its next spec.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SpecChange {
+    /// An update, with canaries if the spec asks for them.
+    Update = 0,
+    /// A return to any spec that it has had. That needs no canaries.
+    Revert = 1,
+    /// A return to its previous spec, by that spec's rollback settings.
+    Rollback = 2,
+}
+impl SpecChange {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Update => "SPEC_CHANGE_UPDATE",
+            Self::Revert => "SPEC_CHANGE_REVERT",
+            Self::Rollback => "SPEC_CHANGE_ROLLBACK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SPEC_CHANGE_UPDATE" => Some(Self::Update),
+            "SPEC_CHANGE_REVERT" => Some(Self::Revert),
+            "SPEC_CHANGE_ROLLBACK" => Some(Self::Rollback),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

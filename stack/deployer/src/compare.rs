@@ -2,14 +2,15 @@
 
 use std::mem::discriminant;
 
-use skep_objects::{autoscale, cron::is_scheduled, service::is_job_spec};
+use skep_objects::{
+    autoscale, cron::is_scheduled, service::is_job_spec, update_phase::UpdatePhase,
+};
 use skep_proto::{
-    canary::awaits_promotion,
     role_constraint::Form,
     skep::ChangeAction,
     swarmkit::{
         ContainerSpec, Service, ServiceSpec, TaskSpec, container_spec::PullOptions,
-        service_spec::Mode, task_spec::Runtime, update_status::UpdateState,
+        service_spec::Mode, task_spec::Runtime,
     },
 };
 use skep_shapes::image::ImageReference;
@@ -110,17 +111,21 @@ pub fn take_credentials(spec: &mut ServiceSpec) -> Option<PullOptions> {
     container(task)?.pull_options.take()
 }
 
-/// Sending the same spec again resumes a paused update, and starts a new run of a job that has
-/// failed.
+/// Sending the same spec again resumes a paused update, starts a new run of a job that has failed,
+/// and starts slots that have used up their attempts.
 fn needs_another_attempt(swarm: Swarm<'_>, live: &Service, spec: &ServiceSpec) -> bool {
     let progress = || swarm.progress(live, Operation::Rollback);
     if is_job_spec(spec) {
         return matches!(progress().convergence, Convergence::Stuck(_));
     }
-    let state = live.update_status.as_ref().map(|status| status.state());
-    matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused))
-        && !awaits_promotion(live)
-        && !has_run_once(spec, &progress())
+    if UpdatePhase::of(live).has_failed() {
+        return !has_run_once(spec, &progress());
+    }
+    let restart = spec.task.as_ref().and_then(|task| task.restart.as_ref());
+    restart.is_some_and(|restart| restart.max_attempts > 0) && {
+        let progress = progress();
+        progress.failures > 0 && matches!(progress.convergence, Convergence::Stuck(_))
+    }
 }
 
 /// Keeps the autoscaler's replicas, the count of forced updates, the registry credentials unless

@@ -106,6 +106,12 @@ impl Controller {
         Ok(Some(writes))
     }
 
+    /// The number of the running deployment, if a later one would end it.
+    pub fn replaceable(&self, now: Instant) -> Option<u64> {
+        let Running { id: (number, _), rollout, .. } = self.running.as_ref()?;
+        rollout.is_replaceable(now).then_some(*number)
+    }
+
     /// The author of the deployment that the last step was for.
     pub fn author(&self) -> Author {
         self.running.as_ref().map(|running| running.author.clone()).unwrap_or_default()

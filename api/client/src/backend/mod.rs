@@ -12,14 +12,18 @@ use http::{Request, Response};
 use skep_proto::{
     skep::{
         containers_client::ContainersClient, daemon_client::DaemonClient,
-        networks_client::NetworksClient,
+        deployments_client::DeploymentsClient, networks_client::NetworksClient,
     },
     swarmkit::{
         control_client::ControlClient, control_server::Control, logs_client::LogsClient,
         watch_client::WatchClient,
     },
 };
-use tonic::{Status, body::Body, service::Interceptor};
+use tonic::{
+    Status,
+    body::Body,
+    service::{Interceptor, interceptor::InterceptedService},
+};
 use tower::{Service, ServiceExt as _, util::BoxCloneSyncService};
 
 pub(crate) use certain::OUT_OF_SEQUENCE;
@@ -135,6 +139,11 @@ impl Backend {
     /// The containers of tasks.
     pub fn containers(&self) -> ContainersClient<Services> {
         ContainersClient::new(self.services.clone()).max_decoding_message_size(usize::MAX)
+    }
+
+    /// The deployments of stacks.
+    pub fn deployments(&self) -> DeploymentsClient<InterceptedService<Services, Deadline>> {
+        DeploymentsClient::with_interceptor(self.services.clone(), Deadline)
     }
 
     /// Logs of tasks.

@@ -5,6 +5,7 @@
 use std::{borrow::Cow, collections::BTreeMap, time::SystemTime};
 
 use serde::Serialize;
+use skep_objects::update_phase::UpdatePhase;
 use skep_proto::{
     lost_nodes::held_reason,
     prost_types::Timestamp,
@@ -195,6 +196,7 @@ pub fn service(service: &Service) -> impl Serialize + '_ {
     }
     #[derive(Serialize)]
     struct Update<'s> {
+        phase: &'static str,
         state: &'static str,
         message: Cow<'s, str>,
         started: i64,
@@ -239,11 +241,26 @@ pub fn service(service: &Service) -> impl Serialize + '_ {
             .unwrap_or_default(),
         ports: service.endpoint.iter().flat_map(|endpoint| &endpoint.ports).map(port).collect(),
         update: service.update_status.as_ref().map(|update| Update {
+            phase: update_phase(service),
             state: words::update_state(update.state()),
             message: brief(&update.message),
             started: ms(update.started_at.as_ref()),
             completed: ms(update.completed_at.as_ref()),
         }),
+    }
+}
+
+/// The phase of a service's update, as the pages show it; empty if none is under way.
+fn update_phase(service: &Service) -> &'static str {
+    match UpdatePhase::of(service) {
+        UpdatePhase::None | UpdatePhase::Completed | UpdatePhase::RolledBack => "",
+        UpdatePhase::CanaryStarting | UpdatePhase::CanaryHolding | UpdatePhase::AwaitsPromotion => {
+            "canary update"
+        }
+        UpdatePhase::Updating => "updating",
+        UpdatePhase::RollingBack => "rolling back",
+        UpdatePhase::Failed => "update paused",
+        UpdatePhase::RollbackFailed => "rollback paused",
     }
 }
 

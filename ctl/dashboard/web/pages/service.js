@@ -24,7 +24,7 @@ import { usagePlots } from './usage.js';
 /** Old and new versions side by side, until the update is over. @param {Service} service @param {Health} health */
 function versions(service, health) {
   const update = service.update;
-  if (!update || !['updating', 'paused', 'rollback_started', 'rollback_paused'].includes(update.state)) return null;
+  if (!update?.phase) return null;
   const found = new Map([[service.version, { image: service.image, running: 0, starting: 0, failed: 0 }]]);
   for (const task of tasksOfService(service.id)) {
     const isNow = isCurrent(task);

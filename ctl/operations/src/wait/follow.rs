@@ -71,6 +71,11 @@ impl ServiceWatcher {
         }
     }
 
+    /// The service as it was last seen.
+    pub fn service(&self) -> Option<&Service> {
+        self.state.as_ref()?.service.as_ref()
+    }
+
     /// How far the service has converged; not known at first.
     pub fn progress(&self, operation: Operation) -> Option<Progress> {
         let state = self.state.as_ref()?;

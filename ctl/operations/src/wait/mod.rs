@@ -3,6 +3,7 @@
 //! `follow` watches the service, its tasks and the nodes, `skep_deployer::convergence` assesses
 //! their state, and `display` shows the result.
 
+mod deadline;
 mod display;
 mod follow;
 
@@ -21,7 +22,7 @@ use skep_input::duration::duration;
 use skep_proto::swarmkit::Service;
 use tokio::time::{Instant, sleep_until};
 
-use self::follow::ServiceWatcher;
+use self::{deadline::Deadline, follow::ServiceWatcher};
 
 /// How often the display is brought up to date when nothing happens: it counts seconds.
 pub(crate) const TICK: Duration = Duration::from_secs(1);
@@ -41,7 +42,7 @@ pub struct WaitOptions {
 }
 
 impl WaitOptions {
-    /// Waits without a timeout.
+    /// Waits as long as the service makes progress.
     pub fn until_converged(quiet: bool) -> WaitOptions {
         WaitOptions { detach: None, quiet, wait: None }
     }
@@ -90,6 +91,7 @@ impl WaitOptions {
         let deadline = self.wait.map(|limit| started + limit);
         let mut watcher = ServiceWatcher::new(connection.clone(), &service.id);
         let mut stability = Stability::default();
+        let mut default_deadline = Deadline::new(started);
         loop {
             let now = Instant::now();
             if let Some(progress) = watcher.progress(operation) {
@@ -123,6 +125,12 @@ impl WaitOptions {
                     }
                     (Convergence::Converged { .. }, left) => display.show(&progress, left, now),
                     _ => display.show(&progress, None, now),
+                }
+                if self.wait.is_none()
+                    && let Some(service) = watcher.service()
+                    && let Some(why) = default_deadline.check(service, &progress, now)
+                {
+                    return Err(unfinished(format!("{why}; the managers keep trying")));
                 }
             }
             if deadline.is_some_and(|deadline| deadline <= now) {

@@ -5,7 +5,10 @@ use skep_ctl_operations::{
     dry_run,
     wait::{Operation, WaitOptions},
 };
-use skep_proto::swarmkit::{Annotations, CreateServiceRequest, EndpointSpec, Service, ServiceSpec};
+use skep_proto::{
+    skep::SpecChange,
+    swarmkit::{Annotations, CreateServiceRequest, EndpointSpec, Service, ServiceSpec},
+};
 
 use super::{
     lists::{CreateLists, ListChanges, Resolved},
@@ -53,7 +56,7 @@ impl Create {
         let spec = self.spec(&session.connection).await?;
         let name = spec.annotations.as_ref().map(|a| a.name.clone()).unwrap_or_default();
         if self.dry_run.is_asked() {
-            return dry_run::show(&mut session, None, &spec).await;
+            return dry_run::show(&mut session, None, &spec, SpecChange::Update).await;
         }
         let service = create(&session.connection, &name, spec).await?;
         warnings::print(&session.connection, &service).await;

@@ -20,7 +20,7 @@ use skep_ctl_operations::{
 use skep_deployer::references::container;
 use skep_diagnosis::finding::shortened;
 use skep_proto::{
-    skep::{ListRevisionsRequest, RestoreRevisionRequest, ServiceRevision},
+    skep::{ListRevisionsRequest, RestoreRevisionRequest, ServiceRevision, SpecChange},
     swarmkit::{Service, ServiceSpec},
 };
 use skep_shapes::{self as shapes, time};
@@ -133,7 +133,8 @@ impl Diff {
 /// Shows what a rollback to a revision would change.
 pub async fn dry_run(session: &mut Session, service: &Service, number: u64) -> Result<(), Failure> {
     let revisions = list(&session.connection, service).await?;
-    dry_run::show(session, Some(service), spec_of(&revisions, service, number)?).await
+    let spec = spec_of(&revisions, service, number)?;
+    dry_run::show(session, Some(service), spec, SpecChange::Revert).await
 }
 
 /// Rolls a service back to a revision.

@@ -10,7 +10,10 @@ use skep_ctl_operations::{
     wait::{Operation, WaitOptions},
 };
 use skep_input::InvalidValue;
-use skep_proto::swarmkit::{Service, ServiceSpec, service_spec::Mode};
+use skep_proto::{
+    skep::SpecChange,
+    swarmkit::{Service, ServiceSpec, service_spec::Mode},
+};
 
 use super::{
     lists::{ListChanges, Resolved, UpdateLists},
@@ -121,7 +124,7 @@ impl Update {
             let service: Service = resolve(&connection, &self.service).await?;
             let mut spec = service.spec.clone().unwrap_or_default();
             edit(&service, &mut spec).await?;
-            return dry_run::show(&mut session, Some(&service), &spec).await;
+            return dry_run::show(&mut session, Some(&service), &spec, SpecChange::Update).await;
         }
         let service = change(&connection, &self.service, edit).await?;
         warnings::print(&connection, &service).await;
@@ -213,7 +216,8 @@ impl RollBack {
                 let text = format!("service {} does not have a previous spec", self.service);
                 return Err(Failure::Invalid(text));
             };
-            return dry_run::show(&mut session, Some(&service), previous).await;
+            return dry_run::show(&mut session, Some(&service), previous, SpecChange::Rollback)
+                .await;
         }
         let service = roll_back(&session.connection, &self.service).await?;
         session.output.line(&self.service)?;

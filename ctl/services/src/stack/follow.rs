@@ -22,8 +22,9 @@ use skep_deployer::{
     history::{History, is_unfinished},
 };
 use skep_input::duration::duration;
+use skep_objects::update_phase::UpdatePhase;
 use skep_proto::{
-    canary::{WAITING_MESSAGE, step_message},
+    canary::STEP_MESSAGE,
     skep::{
         ChangeAction, Deployment, DeploymentPlan, DeploymentRequest, DeploymentState, ServiceChange,
     },
@@ -116,7 +117,7 @@ pub async fn follow(
             continue;
         }
         display.show(&progress(&last), None, Instant::now());
-        if awaits_promotion(&last) && has_canaries(&session.connection, &last).await {
+        if awaits_promotion(&session.connection, &last).await {
             display.end();
             let stack = one_line(stack);
             eprintln!(
@@ -151,26 +152,22 @@ pub async fn follow(
 }
 
 /// Whether canaries wait for the operator, and all other services have converged or wait for them.
-fn awaits_promotion(deployment: &Deployment) -> bool {
-    let mut underway = deployment
-        .progress
-        .iter()
-        .filter(|service| !service.has_converged && !service.summary.is_empty())
-        .peekable();
-    underway.peek().is_some() && underway.all(|service| service.summary.ends_with(WAITING_MESSAGE))
-}
-
-/// The progress of a deployment lags behind a promotion, so this checks the services.
-async fn has_canaries(connection: &Connection, deployment: &Deployment) -> bool {
-    for waiting in
-        deployment.progress.iter().filter(|service| service.summary.ends_with(WAITING_MESSAGE))
-    {
-        let service = resolve::<Service>(connection, &waiting.name).await;
-        if service.is_ok_and(|service| step_message(&service).is_none()) {
+async fn awaits_promotion(connection: &Connection, deployment: &Deployment) -> bool {
+    let underway = || {
+        let services = deployment.progress.iter();
+        services.filter(|service| !service.has_converged && !service.summary.is_empty())
+    };
+    if !underway().all(|service| service.summary.starts_with(STEP_MESSAGE)) {
+        return false;
+    }
+    // The progress of a deployment lags behind a promotion, so this checks the services.
+    for canary in underway() {
+        let service = resolve::<Service>(connection, &canary.name).await;
+        if !service.is_ok_and(|service| UpdatePhase::of(&service) == UpdatePhase::AwaitsPromotion) {
             return false;
         }
     }
-    true
+    underway().next().is_some()
 }
 
 /// Reports how a deployment has ended.
@@ -200,7 +197,7 @@ async fn outcome(
             format!("'skep stack rollback {stack}' goes back")
         }
         Some(_) if !deployment.has_worked && deployment.state() == DeploymentState::Failed => {
-            format!("'skep stack rm {stack}' removes it")
+            "correct that, and deploy again".to_owned()
         }
         _ => format!("see 'skep stack ps {stack}'"),
     };
@@ -220,7 +217,12 @@ fn progress(deployment: &Deployment) -> Progress {
     let slot = |service: &skep_proto::skep::ServiceProgress| SlotProgress {
         label: service.name.clone(),
         state: service.state.map(|_| service.state()),
-        trouble: service.trouble.clone(),
+        // A canary step says what it waits for.
+        trouble: if service.trouble.is_empty() && service.summary.starts_with(STEP_MESSAGE) {
+            service.summary.clone()
+        } else {
+            service.trouble.clone()
+        },
     };
     Progress {
         headline: format!(

@@ -20,7 +20,7 @@ use skep_deployer::{
 use skep_proto::{
     skep::{
         ChangeAction, DeploymentPlan, DeploymentRequest, NetworkChange, PayloadChange,
-        PayloadSummary, ServiceChange,
+        PayloadSummary, ServiceChange, SpecChange,
     },
     swarmkit::{NetworkSpec, Service},
 };
@@ -66,6 +66,7 @@ pub async fn dry_run(session: &mut Session, request: &DeploymentRequest) -> Resu
     let live = services(&session.connection, &request.stack).await?;
     let live: HashMap<&str, &Service> =
         live.iter().map(|service| (service.name(), service)).collect();
+    let kind = if plan.rollback_to == 0 { SpecChange::Update } else { SpecChange::Revert };
     let mut has_placement = true;
     for (index, change) in changed.into_iter().enumerate() {
         if index == PREDICTED_MAX && has_placement {
@@ -77,7 +78,7 @@ pub async fn dry_run(session: &mut Session, request: &DeploymentRequest) -> Resu
         show_service(session, change)?;
         if has_placement {
             let live = live.get(change.name.as_str()).copied();
-            has_placement = match show_tasks(session, &directory, live, change).await {
+            has_placement = match show_tasks(session, &directory, live, change, kind).await {
                 // An operator may see what a rollback changes, but not plan other specs.
                 Err(failure) if failure.code() == Some(tonic::Code::PermissionDenied) => false,
                 shown => shown?,
@@ -157,13 +158,14 @@ async fn show_tasks(
     directory: &Directory,
     live: Option<&Service>,
     change: &ServiceChange,
+    kind: SpecChange,
 ) -> Result<bool, Failure> {
     let Some(spec) = change.new.as_ref().filter(|_| change.action() != ChangeAction::Replace)
     else {
         return Ok(true);
     };
     let spec = by_id(&without_missing(spec, directory), directory)?;
-    match plan::show(session, live, &spec).await {
+    match plan::show(session, live, &spec, kind).await {
         Ok(true) => session.output.line("").map(|()| true),
         Ok(false) => Ok(false),
         // The plan is valid as a whole; alone, this service may need a port that another one still

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use skep_objects::{service::starts_first, settings::ServiceSettings};
+use skep_objects::{
+    service::{starts_first, update_config},
+    settings::ServiceSettings,
+};
 use skep_proto::{
     canary::ABORTED_MESSAGE,
     swarmkit::{
@@ -43,11 +46,7 @@ impl UpdatePlan {
     pub(in super::super) fn of(service: &Service) -> UpdatePlan {
         let rollback = state(service) == UpdateState::RollbackStarted;
         let default = UpdateConfig { parallelism: PARALLELISM_DEFAULT, ..Default::default() };
-        let config = service
-            .spec
-            .as_ref()
-            .and_then(|spec| if rollback { spec.rollback.as_ref() } else { spec.update.as_ref() })
-            .unwrap_or(&default);
+        let config = update_config(service).unwrap_or(&default);
         let mut plan = UpdatePlan {
             rollback,
             parallelism: match config.parallelism {

@@ -1,10 +1,11 @@
 //! Writes the state of an update into its service's status.
 //! The texts are SwarmKit's, which tools show.
 
-use skep_objects::sticky;
+use skep_objects::spec_change::stored_spec;
 use skep_proto::{
     ids::{ServiceId, TaskId},
     prost_types::Timestamp,
+    skep::SpecChange,
     swarmkit::{
         Service, Task, TaskState, UpdateStatus, Version, update_config::FailureAction,
         update_status::UpdateState,
@@ -131,11 +132,10 @@ fn pause(service: &mut Service, message: String) {
 /// Returns the service to its previous spec, and drops the present one.
 pub(crate) fn roll_back(tx: &mut Tx, old: Service, message: String) -> Result<(), RecordError> {
     let mut service = old.clone();
-    let (Some(current), Some(mut previous)) = (&old.spec, service.previous_spec.take()) else {
+    let (Some(current), Some(previous)) = (&old.spec, service.previous_spec.take()) else {
         return Ok(());
     };
-    sticky::keep_label(current, &mut previous);
-    service.spec = Some(previous);
+    service.spec = Some(stored_spec(current, &previous, SpecChange::Rollback));
     service.spec_version = service.previous_spec_version.take();
     let status = service.update_status.get_or_insert_default();
     status.set_state(UpdateState::RollbackStarted);

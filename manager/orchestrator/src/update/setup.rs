@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     dirty::is_dirty,
-    holders::{awaits_rollback, has_no_attempt_left, holders},
+    holders::{awaits_rollback, has_no_attempt_left, holders, is_failing},
     restart::node_of,
     task::Slot,
     unix_micros::UnixMicros,
@@ -33,6 +33,9 @@ pub(in super::super) struct UpdateSetup<'a> {
     /// Outdated slots. Those without a running task come first, because updating them costs
     /// nothing.
     dirty: Vec<(Cost, Slot)>,
+    /// Slots in which an earlier update to the same containers has failed. They are tried first,
+    /// so that scaling or a repeated update does not cost another running task.
+    failing: Vec<Slot>,
     /// When the update began, if this one resumes it.
     resumed_from: Option<UnixMicros>,
 }
@@ -64,7 +67,15 @@ impl<'a> UpdateSetup<'a> {
             service.update_status.is_none(),
         );
         let resumed_from = is_in_progress.then(|| started.unwrap_or_default().into());
-        UpdateSetup { tables, service, now, update, dirty: Vec::new(), resumed_from }
+        UpdateSetup {
+            tables,
+            service,
+            now,
+            update,
+            dirty: Vec::new(),
+            failing: Vec::new(),
+            resumed_from,
+        }
     }
 
     /// Adds a slot with all its tasks, oldest first.
@@ -77,6 +88,7 @@ impl<'a> UpdateSetup<'a> {
         let clean = holders.iter().rev().find(|t| !self.is_dirty(t));
         match (&holders[..], clean) {
             ([], _) if awaits_rollback(self.service, tasks) => self.dirty.push((Cost::Idle, slot)),
+            ([], _) | ([_], Some(_)) if self.has_failed_before(tasks) => self.failing.push(slot),
             ([], _) => {}
             ([_], Some(clean)) => self.moved(slot, clean, tasks),
             ([_], None) if has_no_attempt_left(self.service, tasks) => {}
@@ -99,19 +111,30 @@ impl<'a> UpdateSetup<'a> {
         if is_paused(self.service) || (self.dirty.is_empty() && self.resumed_from.is_none()) {
             return None;
         }
+        if !self.dirty.is_empty() {
+            self.dirty.extend(self.failing.iter().map(|slot| (Cost::InProgress, *slot)));
+        }
         self.dirty.sort_unstable();
         self.update.enqueue(self.dirty.into_iter().map(|(_, slot)| slot));
         Some(self.update)
     }
 
+    /// Whether the slot is failing with the new containers, and not by this update.
+    fn has_failed_before(&self, tasks: &[&Arc<Task>]) -> bool {
+        let has_failed_now = |task: &&Arc<Task>| self.has_made(task) && ended_by_itself(task);
+        is_failing(self.service, tasks) && !tasks.iter().any(has_failed_now)
+    }
+
+    /// Whether this update has made the task, before it was resumed.
+    fn has_made(&self, task: &Task) -> bool {
+        task.spec_version == self.service.spec_version
+            && self.resumed_from.is_some_and(|started| UnixMicros::created(task) >= started)
+    }
+
     /// Adds an up-to-date slot. If this update brought it there, its task may still be monitored.
     fn moved(&mut self, slot: Slot, clean: &Task, tasks: &[&Arc<Task>]) {
-        let Some(started) = self.resumed_from else { return };
-        let by_this_update = |task: &Task| {
-            task.spec_version == self.service.spec_version && UnixMicros::created(task) >= started
-        };
         let from_elsewhere = tasks.iter().any(|task| task.spec_version != clean.spec_version);
-        if !by_this_update(clean) || !from_elsewhere || !is_wanted(clean) {
+        if !self.has_made(clean) || !from_elsewhere || !is_wanted(clean) {
             return;
         }
         let status = clean.status.as_ref();
@@ -120,7 +143,7 @@ impl<'a> UpdateSetup<'a> {
             .map(UnixMicros::of_status);
         let failed = tasks
             .iter()
-            .find(|task| by_this_update(task))
+            .find(|task| self.has_made(task))
             .filter(|first| first.id != clean.id && self.failed_early(first))
             .and_then(|first| skep_objects::task::id(first));
         if let Some(id) = skep_objects::task::id(clean) {

@@ -217,8 +217,9 @@ fn apply(tx: &mut Tx, judged: &Service, verdict: &Verdict) -> Result<(), RecordE
         return Ok(());
     }
     (canary.record.is_holding, canary.record.is_ready) = (is_holding, is_ready);
-    // Clients wait through a step that is promoted automatically.
-    let waits = is_holding && canary.policy.promote_after.is_none();
+    // Clients wait through a step that is promoted automatically. One without tasks never is.
+    let is_automatic = canary.policy.promote_after.is_some() && canary.limit(tx, judged) > 0;
+    let waits = is_holding && !is_automatic;
     canary.store(
         tx,
         judged.clone(),

@@ -7,6 +7,7 @@
 mod apply;
 mod run;
 mod service;
+mod stacks;
 #[cfg(test)]
 pub(crate) mod tests;
 mod validate;
@@ -31,15 +32,13 @@ pub struct Deployer {
     clock: Clock,
     /// The source of IDs and salts.
     rng: Arc<Mutex<StdRng>>,
-    /// Held from reading a stack until the writes that follow from it are made. Otherwise the end
-    /// of one deployment could remove a secret that the plan of the next one counts on.
-    writing: Arc<tokio::sync::Mutex<()>>,
+    stacks: Arc<stacks::Stacks>,
 }
 
 impl Deployer {
     /// Creates the deployer of one manager.
     pub fn new(store: Store, clock: Clock, rng: StdRng) -> Deployer {
-        Deployer { store, clock, rng: Arc::new(Mutex::new(rng)), writing: Arc::default() }
+        Deployer { store, clock, rng: Arc::new(Mutex::new(rng)), stacks: Arc::default() }
     }
 
     fn now(&self) -> Timestamp {

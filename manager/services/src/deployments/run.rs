@@ -1,17 +1,25 @@
-//! The control loop: one controller for each stack that has something to do.
+//! The control loop: one controller for each stack that has something to do. Each is a task of its
+//! own, so no stack waits for another.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    panic::resume_unwind,
+    sync::Arc,
     time::Duration,
 };
 
+use futures::FutureExt as _;
 use skep_deployer::{Controller, Now, Write, history::state_word, stack_of};
 use skep_proto::{
     skep::{Deployment, DeploymentState},
     swarmkit::Config,
 };
 use skep_store::{Action, Commit, Event, Kind, Lagged, Select, Selector, Watcher};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::Notify,
+    task::JoinSet,
+    time::{Instant, sleep, timeout},
+};
 use tracing::{debug, info, warn};
 
 use super::{Deployer, apply::Writer, with_swarm};
@@ -23,19 +31,61 @@ const STEP_INTERVAL_MIN: Duration = Duration::from_millis(25);
 const STEP_INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// In between, the interval is the time since the last change, divided by this.
 const STEP_INTERVAL_DIVISOR: u32 = 32;
-/// The loop rests this many times as long as its decisions took, so that a very large stack leaves
-/// time for its tasks.
+/// A controller rests this many times as long as its decisions took, so that a very large stack
+/// leaves time for its tasks.
 const REST_FACTOR: u32 = 4;
 
 /// The delay after a refused write, in case the outcome of the deployment is refused too.
 const REFUSED_DELAY: Duration = Duration::from_secs(1);
 
-type Controllers = BTreeMap<String, Controller>;
+/// The running controllers. They end when this is dropped.
+struct Controllers {
+    deployer: Deployer,
+    /// Tells the controller of each stack that it has changed.
+    changed: BTreeMap<String, Arc<Notify>>,
+    /// Each returns the name of its stack.
+    tasks: JoinSet<String>,
+}
+
+impl Controllers {
+    /// Has the controller of the stack look at it, and starts one if there is none.
+    fn wake(&mut self, stack: &str) {
+        if let Some(changed) = self.changed.get(stack) {
+            changed.notify_one();
+        } else {
+            let changed = self.changed.entry(stack.to_owned()).or_default().clone();
+            self.tasks.spawn(self.deployer.clone().control(stack.to_owned(), changed));
+        }
+    }
+
+    async fn follow(&mut self, mut watcher: Watcher) -> Result<std::convert::Infallible, Lagged> {
+        loop {
+            tokio::select! {
+                commit = watcher.next() => notice(&*commit?, self),
+                Some(ended) = self.tasks.join_next() => match ended {
+                    Ok(stack) => self.remove(&stack),
+                    Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+                    // The process is ending.
+                    Err(_) => {}
+                },
+            }
+        }
+    }
+
+    /// Removes a controller that has ended. Its stack may have changed since its last step.
+    fn remove(&mut self, stack: &str) {
+        let changed = self.changed.remove(stack);
+        if changed.is_some_and(|changed| changed.notified().now_or_never().is_some()) {
+            self.wake(stack);
+        }
+    }
+}
 
 impl Deployer {
     /// Runs the deployments of all stacks. Never returns.
     pub async fn run(self) {
-        let mut controllers = Controllers::new();
+        let mut controllers =
+            Controllers { deployer: self.clone(), changed: BTreeMap::new(), tasks: JoinSet::new() };
         loop {
             let removed = |kind| Select { actions: vec![Action::Remove], ..Select::kind(kind) };
             let deployments = skep_resources::select::<Deployment>(&[""; 0]);
@@ -45,16 +95,16 @@ impl Deployer {
                 removed(Kind::Service),
             ]));
             for stack in self.migrate_all().await {
-                add(&mut controllers, &stack);
+                controllers.wake(&stack);
             }
-            let Err(Lagged) = self.follow(watcher, &mut controllers).await;
+            let Err(Lagged) = controllers.follow(watcher).await;
         }
     }
 
     /// Migrates the deployments of older command lines, and removes what earlier leaders have left.
     /// Returns all stacks.
     async fn migrate_all(&self) -> BTreeSet<String> {
-        let _lock = self.writing.lock().await;
+        let _lock = self.stacks.lock_all().await;
         let view = self.store.view();
         let mut stacks: BTreeSet<String> =
             skep_resources::list::<Deployment>(&view, &[]).flatten().map(|d| d.stack).collect();
@@ -81,31 +131,22 @@ impl Deployer {
         }
     }
 
-    async fn follow(
-        &self,
-        mut watcher: Watcher,
-        controllers: &mut Controllers,
-    ) -> Result<std::convert::Infallible, Lagged> {
+    /// Runs the deployments of a stack until none is left. Returns its name.
+    async fn control(self, stack: String, changed: Arc<Notify>) -> String {
+        let (mut controller, shared) = (Controller::new(&stack), self.stacks.get(&stack));
         let mut changed_at = Instant::now();
         loop {
             let mut rest = Duration::ZERO;
-            for (stack, mut controller) in std::mem::take(controllers) {
-                if self.step(&stack, &mut controller, &mut rest).await {
-                    controllers.insert(stack, controller);
-                }
-            }
+            let has_more = self.step(&stack, &mut controller, &mut rest).await;
+            *shared.replaceable.lock() = controller.replaceable(Instant::now());
             sleep(rest).await;
-            let mut commit = if controllers.is_empty() {
-                Some(watcher.next().await?)
-            } else {
-                let interval = changed_at.elapsed() / STEP_INTERVAL_DIVISOR;
-                let interval = interval.clamp(STEP_INTERVAL_MIN, STEP_INTERVAL_MAX);
-                timeout(interval, watcher.next()).await.ok().transpose()?
-            };
-            while let Some(changes) = commit {
+            if !has_more {
+                return stack;
+            }
+            let interval = changed_at.elapsed() / STEP_INTERVAL_DIVISOR;
+            let interval = interval.clamp(STEP_INTERVAL_MIN, STEP_INTERVAL_MAX);
+            if timeout(interval, changed.notified()).await.is_ok() {
                 changed_at = Instant::now();
-                notice(&changes, controllers);
-                commit = watcher.try_next()?;
             }
         }
     }
@@ -113,7 +154,7 @@ impl Deployer {
     /// Makes one step, and adds to the time that the loop must `rest`. Returns whether the stack
     /// has more to do.
     async fn step(&self, stack: &str, controller: &mut Controller, rest: &mut Duration) -> bool {
-        let _lock = self.writing.lock().await;
+        let _lock = self.stacks.lock(stack).await;
         let now = Now { instant: Instant::now(), time: self.now() };
         let step = with_swarm(&self.store.view(), |swarm| controller.step(swarm, now));
         *rest += now.instant.elapsed() * REST_FACTOR;
@@ -141,7 +182,7 @@ impl Deployer {
     }
 }
 
-/// Adds controllers for the stacks that a commit concerns, and logs the deployments that it starts
+/// Wakes controllers for the stacks that a commit concerns, and logs the deployments that it starts
 /// or ends.
 fn notice(commit: &Commit, controllers: &mut Controllers) {
     for event in &commit.events {
@@ -150,11 +191,11 @@ fn notice(commit: &Commit, controllers: &mut Controllers) {
             Event::Service(change) => change.object().and_then(|service| stack_of(&**service)),
             _ => None,
         };
-        stack.inspect(|stack| add(controllers, stack));
+        stack.inspect(|stack| controllers.wake(stack));
         if let (Event::Resource(change), Some(deployment)) =
             (event, skep_resources::changed::<Deployment>(event))
         {
-            add(controllers, &deployment.stack);
+            controllers.wake(&deployment.stack);
             let before =
                 change.old.as_ref().and_then(|old| skep_resources::decode::<Deployment>(old).ok());
             if before.is_some_and(|before| before.state != deployment.state) {
@@ -169,11 +210,5 @@ fn log_state(deployment: &Deployment) {
     match deployment.state() {
         DeploymentState::Failed => warn!(stack, number, error, "deployment failed"),
         state => info!(stack, number, "deployment {}", state_word(state)),
-    }
-}
-
-fn add(controllers: &mut Controllers, stack: &str) {
-    if !controllers.contains_key(stack) {
-        controllers.insert(stack.to_owned(), Controller::new(stack));
     }
 }

@@ -8,7 +8,10 @@ use skep_control::{
     control::errors::ControlError,
     origin::{Author, Origin},
 };
-use skep_deployer::{Plan, Refused, Write, history::CONTENT_BYTES_MAX};
+use skep_deployer::{
+    Plan, Refused, Write,
+    history::{CONTENT_BYTES_MAX, is_unfinished},
+};
 use skep_proto::skep::{
     CancelDeploymentsRequest, CancelDeploymentsResponse, ClearDeploymentsRequest,
     ClearDeploymentsResponse, Deployment, DeploymentPlan, DeploymentRequest, DeploymentRequestPart,
@@ -95,7 +98,7 @@ impl Deployer {
         author: Author,
         request: DeploymentRequest,
     ) -> Result<DeploymentPlan, Status> {
-        let _lock = self.writing.lock().await;
+        let _lock = self.stacks.lock(&request.stack).await;
         let stale = skep_deployer::remove_stale(&self.store.view(), &request.stack);
         self.write(&stale.map_err(refused)?).await?;
         let Plan { mut changes, writes, .. } = self.plan(author, request).await?;
@@ -108,7 +111,7 @@ impl Deployer {
 
     /// Cancels the unfinished deployments of a stack, and returns their numbers.
     pub(super) async fn cancel(&self, stack: &str) -> Result<Vec<u64>, Status> {
-        let _lock = self.writing.lock().await;
+        let _lock = self.stacks.lock(stack).await;
         let skep_deployer::Cancellation { numbers, writes } =
             skep_deployer::cancel(&self.store.view(), stack, self.now()).map_err(refused)?;
         self.write(&writes).await.map(|()| numbers)
@@ -153,6 +156,7 @@ impl Deployments for DeploymentsService {
         self.check_leader(&request)?;
         let WaitDeploymentRequest { stack, number, version } = request.into_inner();
         let store = &self.deployer.store;
+        let number = if number == 0 { newest_unfinished(&store.view(), &stack)? } else { number };
         let (view, mut watcher) = store
             .watch(Selector::any([skep_resources::select::<Deployment>(&key(&stack, number))]));
         let mut found = read(&view, &stack, number)?;
@@ -160,6 +164,7 @@ impl Deployments for DeploymentsService {
         if found.version == version && timeout(WAIT_TIMEOUT, watcher.next()).await.is_ok() {
             found = read(&store.view(), &stack, number)?;
         }
+        found.is_replaceable = *self.deployer.stacks.get(&stack).replaceable.lock() == Some(number);
         Ok(Response::new(found))
     }
 
@@ -179,7 +184,7 @@ impl Deployments for DeploymentsService {
     ) -> Result<Response<ClearDeploymentsResponse>, Status> {
         self.check_leader(&request)?;
         self.group.read_barrier().await.map_err(ControlError::from)?;
-        let _lock = self.deployer.writing.lock().await;
+        let _lock = self.deployer.stacks.lock(&request.get_ref().stack).await;
         let writes = skep_deployer::clear(&self.deployer.store.view(), &request.get_ref().stack);
         self.deployer.write(&writes.map_err(refused)?).await?;
         Ok(Response::new(ClearDeploymentsResponse {}))
@@ -207,13 +212,20 @@ async fn receive(mut parts: Streaming<DeploymentRequestPart>) -> Result<Deployme
     Err(Status::aborted("the request is incomplete"))
 }
 
+fn newest_unfinished(tables: &Tables, stack: &str) -> Result<u64, Status> {
+    let all: Result<Vec<Deployment>, _> = skep_resources::list(tables, &[stack]).collect();
+    let unfinished = all.map_err(|error| refused(error.into()))?.into_iter().filter(is_unfinished);
+    let newest = unfinished.map(|deployment| deployment.number).max();
+    newest.ok_or_else(|| Status::not_found("all deployments of the stack have ended"))
+}
+
 fn read(tables: &Tables, stack: &str, number: u64) -> Result<WaitDeploymentResponse, Status> {
     let resource = skep_resources::stored::<Deployment>(tables, &key(stack, number));
     let resource =
         resource.ok_or_else(|| Status::not_found(format!("deployment {number} was removed")))?;
     let deployment = skep_resources::decode(resource).map_err(|error| refused(error.into()))?;
     let version = resource.meta.and_then(|meta| meta.version).unwrap_or_default().index;
-    Ok(WaitDeploymentResponse { deployment: Some(deployment), version })
+    Ok(WaitDeploymentResponse { deployment: Some(deployment), version, is_replaceable: false })
 }
 
 fn refused(Refused(why): Refused) -> Status {

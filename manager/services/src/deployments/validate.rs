@@ -11,17 +11,12 @@ use skep_deployer::{
 };
 use skep_proto::{
     prost_types::Timestamp,
-    skep::ChangeAction,
+    skep::{ChangeAction, SpecChange},
     swarmkit::{Service, ServiceSpec, container_spec::PullOptions},
 };
 use skep_store::{By, Tables};
 
-use skep_control::control::{
-    errors::ControlError,
-    network,
-    service::{self, SpecChange},
-    validate,
-};
+use skep_control::control::{errors::ControlError, network, service, validate};
 
 /// Returns the first thing that the managers would refuse.
 pub(super) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {

@@ -5,7 +5,8 @@ use std::{collections::HashMap, sync::Arc, time::SystemTime};
 
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_objects::{
-    names, settings::ServiceSettings, successor, task::state, task_source::TaskSource,
+    names, service::update_config, settings::ServiceSettings, successor, task::state,
+    task_source::TaskSource,
 };
 use skep_orchestrator::{
     PredictedSlot, SlotChange, predict, sticky,
@@ -16,7 +17,7 @@ use skep_proto::{
     prost_types::Timestamp,
     skep::{PlacementExplanation, PlanResponse, PlannedAction, PlannedTask},
     sticky::pinned_node,
-    swarmkit::{Node, Service, Task, TaskState, TaskStatus},
+    swarmkit::{Node, Service, Task, TaskState, TaskStatus, update_config::UpdateOrder},
 };
 use skep_scheduler::{
     Decision, GroupKey, GroupSpec, STOP_FIRST, SchedulerState, explain_placement,
@@ -141,8 +142,7 @@ fn place(
     settle(state, &mut placed, now);
     let replaced: Vec<&Step> =
         steps.iter().filter(|step| step.change == SlotChange::Replace).collect();
-    let update = service.spec.as_ref().and_then(|spec| spec.update.as_ref());
-    let at_once = match update.map_or(1, |update| update.parallelism) {
+    let at_once = match update_config(service).map_or(1, |update| update.parallelism) {
         0 => replaced.len(),
         some => usize::try_from(some).unwrap_or(usize::MAX),
     };
@@ -160,7 +160,7 @@ fn place(
 }
 
 fn starts_first(service: &Service) -> bool {
-    service.spec.as_ref().is_some_and(skep_objects::service::starts_first)
+    update_config(service).is_some_and(|config| config.order() == UpdateOrder::StartFirst)
 }
 
 fn prepares_first(service: &Service) -> bool {

@@ -64,8 +64,9 @@ impl Scheduling for SchedulingService {
         let (request, clock) = (request.into_inner(), self.clock.clone());
         self.queries
             .run(move |view| {
-                let PlanRequest { service_id, spec, service_version } = request;
-                let service = prospective(&view, &service_id, service_version, &spec)?;
+                let change = request.change();
+                let PlanRequest { service_id, spec, service_version, .. } = request;
+                let service = prospective(&view, &service_id, service_version, &spec, change)?;
                 small_enough(&service)?;
                 Ok(plan(&view, &service, clock.now()))
             })

@@ -1,23 +1,29 @@
 //! Assesses how far a service has converged.
 
 mod stability;
+mod timeouts;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-use skep_objects::{cron::is_scheduled, service::is_global, task::ended_by_itself};
+use skep_objects::{
+    cron::is_scheduled, service::is_global, task::ended_by_itself, update_phase::UpdatePhase,
+};
 use skep_proto::{
-    canary::{awaits_promotion, is_holding, step_message},
+    canary::{is_holding, step_message},
     interned::Interned,
     swarmkit::{
         Node, NodeStatus, Service, ServiceSpec, Task, TaskSpec, TaskState, UpdateConfig,
-        node_status, service_spec::Mode, task_spec::Runtime, update_status::UpdateState,
+        node_status, service_spec::Mode, task_spec::Runtime,
     },
 };
 
-pub use self::stability::Stability;
+pub use self::{
+    stability::Stability,
+    timeouts::{PROGRESS_DEADLINE, Timeouts, configured_pause},
+};
 
 /// How long tasks have to run on when the spec does not say: what the managers take then.
 const MONITOR: Duration = Duration::from_secs(5);
@@ -67,6 +73,19 @@ pub struct Progress {
     pub running: u64,
     /// How many have exited with code 0, and have no successor.
     pub completed: u64,
+}
+
+impl Progress {
+    /// Whether tasks run, and no slot is failing.
+    pub fn runs_without_failure(&self) -> bool {
+        self.running > 0 && self.failures == 0
+    }
+
+    /// The error of the first task that is failing or unschedulable; empty if there is none.
+    pub fn trouble(&self) -> &str {
+        let mut troubles = self.slots.iter().map(|slot| slot.trouble.as_str());
+        troubles.find(|trouble| !trouble.is_empty()).unwrap_or_default()
+    }
 }
 
 /// The progress of the task of one slot or node.
@@ -154,10 +173,11 @@ fn by_slot<K: Ord>(
     let (mut started, mut failures, mut completed, mut kept_old) = (0, 0, 0, 0);
     let mut last_trouble = String::new();
     for (label, tasks) in slots.values() {
+        // After a change of the constraints, a new task counts before the one that it replaces.
         let current = tasks
             .iter()
             .filter(|task| is_wanted(task) && is_current(task, service, spec))
-            .max_by_key(|task| (state_of(task).min(TaskState::Running), created(task)));
+            .max_by_key(|task| (task.spec == spec.task, state_of(task), created(task)));
         let there = tasks.iter().any(|task| is_wanted(task));
         let runs = current.is_some_and(|task| {
             state_of(task) == TaskState::Running && !is_down((observed.node)(&task.node_id))
@@ -199,7 +219,8 @@ fn by_slot<K: Ord>(
     let ended = observed.tasks.iter().any(|task| state_of(task) > TaskState::Running);
     let convergence = if running == want && alive == want {
         Convergence::Converged { verify: Duration::ZERO }
-    } else if kept_old > 0 && has_update_ended(service) {
+    } else if kept_old > 0 && UpdatePhase::of(service).has_ended() {
+        // With the failure action `continue`, an update also ends if its new tasks have failed.
         Convergence::Stuck(format!(
             "{kept_old} of {want} tasks keep the old spec, because the new ones fail: {last_trouble}"
         ))
@@ -226,12 +247,6 @@ fn by_slot<K: Ord>(
         running,
         completed,
     }
-}
-
-/// With the failure action `continue`, an update also ends if its new tasks have failed.
-fn has_update_ended(service: &Service) -> bool {
-    let state = service.update_status.as_ref().map(|status| status.state());
-    matches!(state, Some(UpdateState::Completed | UpdateState::RollbackCompleted))
 }
 
 fn of_job(observed: &Observed<'_>, service: &Service, total: Option<u64>) -> Progress {
@@ -303,7 +318,8 @@ fn of_canary_step(
     message: &str,
 ) -> Progress {
     let is_holding = is_holding(service);
-    let convergence = if awaits_promotion(service) && is_at_rest(observed, service, counted.wanted)
+    let convergence = if UpdatePhase::of(service) == UpdatePhase::AwaitsPromotion
+        && is_at_rest(observed, service, counted.wanted)
     {
         Convergence::AwaitsPromotion
     } else {
@@ -350,36 +366,31 @@ fn with_update_status(
     let Progress { headline, convergence, .. } = counted;
     let status = service.update_status.clone().unwrap_or_default();
     let is_job = matches!(spec.mode, Some(Mode::ReplicatedJob(_) | Mode::GlobalJob(_)));
-    let rolls_back = matches!(
-        status.state(),
-        UpdateState::RollbackStarted | UpdateState::RollbackPaused | UpdateState::RollbackCompleted
-    );
-    let headline = match (is_job, rolls_back) {
+    let phase = UpdatePhase::of(service);
+    let headline = match (is_job, phase.is_rollback()) {
         (true, _) => format!("job progress: {headline}"),
         (false, true) => format!("overall progress: rolling back update: {headline}"),
         (false, false) => format!("overall progress: {headline}"),
     };
     let failed = |what: &str| Convergence::Failed(format!("{what}: {}", status.message));
     let converged = matches!(convergence, Convergence::Converged { .. });
-    let convergence = match status.state() {
-        UpdateState::Paused => failed("update paused"),
-        UpdateState::RollbackPaused => failed("rollback paused"),
-        UpdateState::RollbackCompleted if operation == Operation::Update => {
-            failed("service rolled back")
-        }
-        UpdateState::Updating | UpdateState::RollbackStarted => Convergence::Pending,
+    let convergence = match phase {
+        UpdatePhase::Failed => failed("update paused"),
+        UpdatePhase::RollbackFailed => failed("rollback paused"),
+        UpdatePhase::RolledBack if operation == Operation::Update => failed("service rolled back"),
         // The managers have watched the tasks already.
-        UpdateState::Completed | UpdateState::RollbackCompleted => convergence,
-        UpdateState::Unknown if converged && !is_job => {
+        UpdatePhase::Completed | UpdatePhase::RolledBack => convergence,
+        UpdatePhase::None if converged && !is_job => {
             Convergence::Converged { verify: monitor(spec.update.as_ref()) }
         }
-        UpdateState::Unknown => convergence,
+        UpdatePhase::None => convergence,
+        _ => Convergence::Pending,
     };
     Progress { headline, convergence, ..counted }
 }
 
 /// How long new tasks are watched for failures.
-pub(crate) fn monitor(config: Option<&UpdateConfig>) -> Duration {
+fn monitor(config: Option<&UpdateConfig>) -> Duration {
     let given = config.and_then(|c| c.monitor).and_then(|m| Duration::try_from(m).ok());
     given.filter(|m| !m.is_zero()).unwrap_or(MONITOR)
 }

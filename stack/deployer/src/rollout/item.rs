@@ -2,13 +2,10 @@
 
 use std::time::Duration;
 
-use skep_objects::service::{is_job_spec, replacement_time};
+use skep_objects::service::is_job_spec;
 use skep_proto::{
-    canary::step_message,
     skep::{ChangeAction, DependencyCondition, ServiceProgress},
-    swarmkit::{
-        Service, ServiceSpec, TaskState, UpdateConfig, Version, update_status::UpdateState,
-    },
+    swarmkit::{Service, ServiceSpec, TaskState, Version, update_status::UpdateState},
 };
 use tokio::time::Instant;
 
@@ -16,15 +13,8 @@ use crate::{
     Swarm,
     compare::{has_run_once, has_task},
     content::name,
-    convergence::{Convergence, Operation, Progress, Stability, monitor},
+    convergence::{Convergence, Operation, Progress, Stability, Timeouts},
 };
-
-/// A task that has failed so often has not just started before what it needs.
-const FAILURES_MAX: usize = 3;
-/// How long a service whose tasks keep failing may take to converge all the same.
-const FAILING_TIMEOUT: Duration = Duration::from_secs(120);
-/// The same for a job. Others wait for it, so it fails sooner.
-const FAILING_JOB_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A service of the content that the deployment applies.
 pub struct Item {
@@ -50,9 +40,7 @@ pub struct Item {
     progress: Option<Progress>,
     /// The version of its spec that was last compared with ours.
     verified: Option<Option<Version>>,
-    /// The most tasks that have been running or complete.
-    ready_max: u64,
-    failing_since: Option<Instant>,
+    timeouts: Timeouts,
     troubled_since: Option<Instant>,
 }
 
@@ -94,8 +82,7 @@ impl Item {
             stability: Stability::default(),
             progress: None,
             verified: None,
-            ready_max: 0,
-            failing_since: None,
+            timeouts: Timeouts::default(),
             troubled_since: None,
         }
     }
@@ -131,32 +118,24 @@ impl Item {
             swarm.progress(service, if is_kept { Operation::Rollback } else { Operation::Update });
         progress.convergence = self.convergence(swarm, service, &mut progress);
         let left = self.stability.left(&progress.convergence, now);
-        if progress.failures >= FAILURES_MAX {
-            self.failing_since.get_or_insert(now);
-        }
-        let timeout = if self.is_job() { FAILING_JOB_TIMEOUT } else { FAILING_TIMEOUT };
-        let keeps_failing = self.failing_since.is_some_and(|since| now - since >= timeout);
+        let has_more_tasks = self.timeouts.observe(service, &progress, now);
+        let failure = self.timeouts.failure(&progress, self.is_job(), now);
         self.state = match (&progress.convergence, left) {
             (Convergence::Converged { .. }, Some(Duration::ZERO)) => State::Converged,
             (Convergence::Failed(why), _) | (Convergence::Stuck(why), Some(Duration::ZERO)) => {
                 State::Failed(why.clone())
             }
-            _ if keeps_failing && !trouble(&progress).is_empty() => {
-                State::Failed(format!("its tasks keep failing: {}", trouble(&progress)))
-            }
-            _ => State::Pending,
+            _ => failure.map_or(State::Pending, State::Failed),
         };
-        let ready = progress.running + progress.completed;
-        let has_progressed = ready > self.ready_max || self.state == State::Converged;
-        self.ready_max = self.ready_max.max(ready);
+        let has_progressed = has_more_tasks || self.state == State::Converged;
         if has_progressed {
             self.troubled_since = None;
-        } else if !trouble(&progress).is_empty() {
+        } else if !progress.trouble().is_empty() {
             self.troubled_since.get_or_insert(now);
         }
+        let is_exempt = Timeouts::is_exempt(service, &progress, self.is_job());
         self.progress = Some(progress);
-        // Canaries have a progress deadline of their own.
-        has_progressed || self.is_working_job() || step_message(service).is_some()
+        has_progressed || is_exempt
     }
 
     /// Whether its canaries run, and the other tasks wait for their promotion.
@@ -201,24 +180,14 @@ impl Item {
     /// Whether it is a job that runs and has not failed. Such a job may take any time, and is not
     /// interrupted.
     pub fn is_working_job(&self) -> bool {
-        let is_working = |progress: &Progress| progress.running > 0 && progress.failures == 0;
-        self.is_job() && self.is_underway() && self.progress.as_ref().is_some_and(is_working)
+        self.is_job()
+            && self.is_underway()
+            && self.progress.as_ref().is_some_and(Progress::runs_without_failure)
     }
 
     /// Whether its tasks have been failing or waiting for a node for this long, without progress.
     pub fn is_in_trouble(&self, now: Instant, duration: Duration) -> bool {
         self.is_underway() && self.troubled_since.is_some_and(|since| now - since >= duration)
-    }
-
-    /// How long its update may pause by design.
-    pub fn update_pause(&self) -> Duration {
-        let pause = |config: &UpdateConfig| {
-            let delay = config.delay.and_then(|delay| Duration::try_from(delay).ok());
-            delay.unwrap_or_default().saturating_add(monitor(Some(config)))
-        };
-        let update = pause(&self.spec.update.unwrap_or_default());
-        let rollback = self.spec.rollback.as_ref().map(pause).unwrap_or_default();
-        update.max(rollback).saturating_add(replacement_time(&self.spec))
     }
 
     /// Whether it is far enough for a service that depends on it.
@@ -259,7 +228,7 @@ impl Item {
             name: self.name().to_owned(),
             state: state.map(Into::into),
             summary: headline.trim_start_matches("overall progress: ").to_owned(),
-            trouble: shortened(self.progress.as_ref().map_or("", trouble)),
+            trouble: shortened(self.progress.as_ref().map_or("", Progress::trouble)),
             has_converged: self.state == State::Converged,
         }
     }
@@ -269,10 +238,4 @@ impl Item {
 pub fn shortened(text: &str) -> String {
     const CHARS_MAX: usize = 1000;
     text.chars().take(CHARS_MAX).collect()
-}
-
-/// The error of the first task that is failing or unschedulable.
-fn trouble(progress: &Progress) -> &str {
-    let mut troubles = progress.slots.iter().map(|slot| slot.trouble.as_str());
-    troubles.find(|trouble| !trouble.is_empty()).unwrap_or_default()
 }

@@ -19,12 +19,15 @@ use tokio::time::Instant;
 use self::item::{Item, State};
 pub use self::report::describe;
 use crate::{
-    Refused, Swarm, Write, compare, history::FILE_ORIGIN, plan::check::check, ports,
-    references::by_id, swarm::name_of,
+    Refused, Swarm, Write, compare,
+    convergence::{PROGRESS_DEADLINE, configured_pause},
+    history::FILE_ORIGIN,
+    plan::check::check,
+    ports,
+    references::by_id,
+    swarm::name_of,
 };
 
-/// The default for how long a deployment may make no progress.
-const PROGRESS_DEADLINE: Duration = Duration::from_secs(600);
 /// The time for which a service may be failing or unschedulable while a later deployment waits.
 /// That one is probably the fix.
 const TROUBLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -151,7 +154,8 @@ impl Rollout {
             deployment.progress_deadline.map(|given| given.try_into().unwrap_or_default());
         let deadline = deadline.unwrap_or(PROGRESS_DEADLINE);
         let underway = || self.items.iter().filter(|item| item.is_underway());
-        let pause = || underway().map(Item::update_pause).max().unwrap_or_default();
+        let pause =
+            || underway().map(|item| configured_pause(&item.spec)).max().unwrap_or_default();
         let idle = now - self.progress_at;
         if !deadline.is_zero() && idle >= deadline && idle >= deadline.saturating_add(pause()) {
             return Some(failed(format!(
@@ -161,15 +165,18 @@ impl Rollout {
             )));
         }
         let successor = successor?;
-        let yields = underway()
-            .any(|item| item.is_in_trouble(now, TROUBLE_TIMEOUT) || item.is_holding())
-            && !underway().any(Item::is_working_job);
-        yields.then(|| {
+        self.is_replaceable(now).then(|| {
             failed(format!(
                 "deployment {successor} has replaced it: {}",
                 report::unfinished(&self.items)
             ))
         })
+    }
+
+    /// Whether it is stuck or holds, so that a later deployment ends it.
+    pub fn is_replaceable(&self, now: Instant) -> bool {
+        self.items.iter().any(|item| item.is_in_trouble(now, TROUBLE_TIMEOUT) || item.is_holding())
+            && !self.items.iter().any(Item::is_working_job)
     }
 
     /// Removed services go first: a renamed database must not run twice on one volume.

@@ -30,7 +30,10 @@ fn report(item: &Item, items: &[Item]) -> ServiceProgress {
 
 fn waiting_for(item: &Item, items: &[Item]) -> String {
     if item.waits_for_earlier_run {
-        return format!("waits for its earlier run; 'skep service rm {}' stops that", item.name());
+        return format!(
+            "waits for its earlier run; 'skep service logs {}' shows its output",
+            item.name()
+        );
     }
     let awaited = item.after.iter().filter(|after| !items[after.item].has_reached(after));
     let mut names: Vec<String> = awaited.map(|after| items[after.item].name().to_owned()).collect();

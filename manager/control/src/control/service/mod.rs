@@ -38,7 +38,7 @@ pub use prospective::prospective;
 pub use statuses::status;
 pub(super) use statuses::statuses;
 pub(super) use update::update;
-pub use update::{NextService, SpecChange, next_service, replace, revert};
+pub use update::{NextService, next_service, replace, revert};
 
 /// One service; on request with the defaults that apply where its spec says nothing.
 pub(super) async fn get(

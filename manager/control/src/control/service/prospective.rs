@@ -2,13 +2,14 @@
 
 use skep_proto::{
     prost_types::Timestamp,
+    skep::SpecChange,
     swarmkit::{Service, ServiceSpec, Version},
 };
 use skep_store::{By, Kind, Object, StoreError, Tables};
 
 use super::{
     super::{errors::ControlError, validate, wanted},
-    update::{SpecChange, next_service},
+    update::next_service,
 };
 
 /// The placeholder for the ID that a service would get. Real IDs are longer.
@@ -21,6 +22,7 @@ pub fn prospective(
     service_id: &str,
     version: Option<Version>,
     spec: &Option<ServiceSpec>,
+    change: SpecChange,
 ) -> Result<Service, ControlError> {
     let spec = validate::service_spec(spec)?;
     if service_id.is_empty() {
@@ -35,8 +37,8 @@ pub fn prospective(
         let (stored, given) = (stored.index, given.index);
         return Err(StoreError::OutOfSequence { kind, id, stored, given }.into());
     }
-    let next = next_service(tables, service, spec, SpecChange::Update, 0, Timestamp::default())?;
-    super::fits(tables, spec, &service.id)?;
+    let next = next_service(tables, service, spec, change, 0, Timestamp::default())?;
+    super::fits(tables, next.service.spec.as_ref().unwrap_or(spec), &service.id)?;
     Ok(next.service)
 }
 

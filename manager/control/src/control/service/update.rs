@@ -3,7 +3,7 @@
 use std::{mem, sync::Arc};
 
 use skep_allocator::with_static_ports;
-use skep_objects::{autoscale, service::is_job_spec, sticky};
+use skep_objects::{service::is_job_spec, spec_change::stored_spec};
 use skep_orchestrator::{
     canary::{self, BeginError},
     record_new_spec,
@@ -12,7 +12,7 @@ use skep_orchestrator::{
 use skep_proto::{
     prost_types::Timestamp,
     role_constraint::as_written,
-    skep::Canary,
+    skep::{Canary, SpecChange},
     swarmkit::{
         Service, ServiceSpec, UpdateServiceRequest, UpdateServiceResponse, UpdateStatus, Version,
         update_service_request::Rollback, update_status::UpdateState,
@@ -55,25 +55,13 @@ fn return_to_previous(
     old: &Service,
     given: &ServiceSpec,
 ) -> Result<Arc<Service>, ControlError> {
-    allowed(&old.spec.clone().unwrap_or_default(), given)?;
+    let next = next_service(tx, old, given, SpecChange::Rollback, tx.version(), tx.now())?;
     // A second rollback must not bring the rejected spec to all tasks.
     if skep_resources::canary::is_in_progress(tx, old) {
         canary::abort(tx, old, "a rollback was requested")?;
         return Ok(wanted::<Service>(tx, &old.id)?.clone());
     }
-    let mut service = old.clone();
-    roll_back(&mut service, tx.now())?;
-    super::jobs::set_status(tx, Some(old), &mut service, tx.now())?;
-    store(tx, old, NextService { service, canary: None })
-}
-
-/// How a service gets its next spec.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SpecChange {
-    /// An update, with canaries if the spec asks for them.
-    Update,
-    /// A return to a spec that it has had before. That needs no canaries, and it stays sticky.
-    Revert,
+    store(tx, old, next)
 }
 
 /// A service with its next spec, before it is stored.
@@ -93,13 +81,16 @@ pub fn next_service(
     version: u64,
     now: Timestamp,
 ) -> Result<NextService, ControlError> {
-    let mut service = advanced(old, spec)?;
+    let current = old.spec.clone().unwrap_or_default();
+    allowed(&current, spec)?;
+    let mut service = match change {
+        SpecChange::Rollback => rolled_back(old, now)?,
+        SpecChange::Update | SpecChange::Revert => advanced(old, spec),
+    };
+    service.spec = service.spec.map(|asked| stored_spec(&current, &asked, change));
     let canary = match change {
         SpecChange::Update => canary::begin(tables, old, &mut service, version, now)?,
-        SpecChange::Revert => {
-            keep_sticky(&mut service);
-            None
-        }
+        SpecChange::Revert | SpecChange::Rollback => None,
     };
     super::jobs::set_status(tables, Some(old), &mut service, now)?;
     Ok(NextService { service, canary })
@@ -166,23 +157,14 @@ fn allowed(own: &ServiceSpec, given: &ServiceSpec) -> Result<(), ControlError> {
 
 /// The service with its next spec. The version of that is the one of the service that the client
 /// saw: it tells tasks of this spec from older ones.
-fn advanced(old: &Service, spec: &ServiceSpec) -> Result<Service, ControlError> {
-    allowed(&old.spec.clone().unwrap_or_default(), spec)?;
-    let mut spec = spec.clone();
-    autoscale::keep_replicas_in_update(&mut spec, old.spec.as_ref().and_then(autoscale::replicas));
-    Ok(Service {
-        spec: Some(spec),
+fn advanced(old: &Service, spec: &ServiceSpec) -> Service {
+    Service {
+        spec: Some(spec.clone()),
         spec_version: Some(seen_version(old)),
         previous_spec: old.spec.clone(),
         previous_spec_version: old.spec_version,
         update_status: None,
         ..old.clone()
-    })
-}
-
-fn keep_sticky(service: &mut Service) {
-    if let (Some(left), Some(restored)) = (&service.previous_spec, &mut service.spec) {
-        sticky::keep_label(left, restored);
     }
 }
 
@@ -190,7 +172,9 @@ fn seen_version(service: &Service) -> Version {
     service.meta.as_ref().and_then(|meta| meta.version).unwrap_or_default()
 }
 
-fn roll_back(service: &mut Service, now: Timestamp) -> Result<(), ControlError> {
+/// The service with its two specs swapped.
+fn rolled_back(old: &Service, now: Timestamp) -> Result<Service, ControlError> {
+    let mut service = old.clone();
     if service.previous_spec.is_none() {
         return Err(ControlError::Precondition(format!(
             "service {} does not have a previous spec",
@@ -199,11 +183,6 @@ fn roll_back(service: &mut Service, now: Timestamp) -> Result<(), ControlError> 
     }
     mem::swap(&mut service.spec, &mut service.previous_spec);
     mem::swap(&mut service.spec_version, &mut service.previous_spec_version);
-    keep_sticky(service);
-    if let (Some(left), Some(restored)) = (&service.previous_spec, &mut service.spec) {
-        // A rollback undoes scaling to 0.
-        autoscale::keep_replicas(restored, autoscale::replicas(left).filter(|count| *count > 0));
-    }
     // A job has no rolling update that could end this state. It just runs again.
     let is_job = service.spec.as_ref().is_some_and(is_job_spec);
     service.update_status = (!is_job).then(|| UpdateStatus {
@@ -212,5 +191,5 @@ fn roll_back(service: &mut Service, now: Timestamp) -> Result<(), ControlError> 
         message: "manually requested rollback".into(),
         ..Default::default()
     });
-    Ok(())
+    Ok(service)
 }

@@ -9,11 +9,9 @@ use skep_diagnosis::{Finding, Severity, finding::command};
 use skep_objects::{
     names,
     task::{created_at, ended_by_itself, has_failed, is_alive, state},
+    update_phase::UpdatePhase,
 };
-use skep_proto::{
-    canary::awaits_promotion,
-    swarmkit::{Service, Task, TaskState, update_status::UpdateState},
-};
+use skep_proto::swarmkit::{Service, Task, TaskState};
 use skep_store::{By, Tables};
 
 use super::Facts;
@@ -28,11 +26,8 @@ const FAILURE_WINDOW: Duration = Duration::from_secs(5 * 60);
 /// Updates and rollbacks that wait for the operator.
 pub fn paused_updates(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |service: &Arc<Service>| {
-        let update = service.update_status.as_ref();
-        let update = update.filter(|own| {
-            matches!(own.state(), UpdateState::Paused | UpdateState::RollbackPaused)
-                && !awaits_promotion(service)
-        })?;
+        let phase = UpdatePhase::of(service);
+        let update = service.update_status.as_ref().filter(|_| phase.has_failed())?;
         let name = names::service(service);
         let what = format!("service {name}: {}", update.message);
         let finding = Finding::new(
@@ -41,10 +36,10 @@ pub fn paused_updates(facts: &Facts<'_>) -> Vec<Finding> {
             what,
             "Find out why, then update it again or roll it back:",
         );
-        let commands = [
-            command(["skep", "service", "ps", name]),
-            command(["skep", "service", "rollback", name]),
-        ];
+        // A second rollback would return to the spec that the first one has left.
+        let verb = if phase.is_rollback() { "history" } else { "rollback" };
+        let commands =
+            [command(["skep", "service", "ps", name]), command(["skep", "service", verb, name])];
         Some(finding.commands(commands).objects([&service.id]))
     };
     let services = facts.tables.iter().flat_map(|tables| tables.all::<Service>());

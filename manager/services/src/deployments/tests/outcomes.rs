@@ -195,3 +195,12 @@ async fn a_secret_of_another_stack_is_shared_and_stays_with_it() {
     }
     assert_eq!(world.starts("a"), 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stack_that_is_being_planned_does_not_block_another() {
+    let world = World::new().await;
+    world.succeed(&shop([service("a", "app:1")])).await;
+    let _planning = world.deployer.stacks.lock("other").await;
+    world.succeed(&shop([service("a", "app:2")])).await;
+    assert_eq!(world.images(), ["app:2"]);
+}

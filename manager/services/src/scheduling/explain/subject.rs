@@ -9,19 +9,16 @@ use skep_control::control::service_status;
 use skep_objects::{
     cron::is_scheduled,
     task::{created_at, is_wanted},
+    update_phase::UpdatePhase,
 };
 use skep_orchestrator::{
     NoRestartReason, empty_slot_reason, is_current_run,
     task::{Slot, slot_of},
 };
 use skep_proto::{
-    canary::step_message,
     ids::{ServiceId, TaskId},
     leaving::is_leaving,
-    swarmkit::{
-        Service, Task, list_service_statuses_response::ServiceStatus, service_spec::Mode,
-        update_status::UpdateState,
-    },
+    swarmkit::{Service, Task, list_service_statuses_response::ServiceStatus, service_spec::Mode},
 };
 use skep_store::{By, Tables};
 
@@ -130,15 +127,15 @@ fn is_given_up(tables: &Tables, task: &Task) -> bool {
 
 fn update(service: &Service) -> Option<String> {
     let status = service.update_status.as_ref()?;
-    let what = match status.state() {
-        _ if step_message(service).is_some() => return Some(status.message.clone()),
-        UpdateState::Unknown | UpdateState::Completed | UpdateState::RollbackCompleted => {
-            return None;
+    let what = match UpdatePhase::of(service) {
+        UpdatePhase::CanaryStarting | UpdatePhase::CanaryHolding | UpdatePhase::AwaitsPromotion => {
+            return Some(status.message.clone());
         }
-        UpdateState::Updating => "an update is in progress",
-        UpdateState::Paused => "its update is paused",
-        UpdateState::RollbackStarted => "it is being rolled back",
-        UpdateState::RollbackPaused => "its rollback is paused",
+        UpdatePhase::None | UpdatePhase::Completed | UpdatePhase::RolledBack => return None,
+        UpdatePhase::Updating => "an update is in progress",
+        UpdatePhase::Failed => "its update is paused",
+        UpdatePhase::RollingBack => "it is being rolled back",
+        UpdatePhase::RollbackFailed => "its rollback is paused",
     };
     Some(match status.message.as_str() {
         "" => what.to_owned(),

@@ -60,7 +60,7 @@ impl Harness {
     ) -> Result<PlanResponse, (Code, String)> {
         let before = self.store.view().version();
         let request =
-            PlanRequest { service_id: service_id.into(), spec: Some(spec), service_version: None };
+            PlanRequest { service_id: service_id.into(), spec: Some(spec), ..Default::default() };
         let answer = self.service.plan(tonic::Request::new(request)).await;
         assert_eq!(self.store.view().version(), before, "a plan changes nothing");
         answer.map(tonic::Response::into_inner).map_err(|s| (s.code(), s.message().to_owned()))

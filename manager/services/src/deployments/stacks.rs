@@ -1,0 +1,53 @@
+//! What the service and the control loop share about each stack, in memory.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Weak},
+};
+
+use parking_lot::Mutex;
+use tokio::sync::RwLock;
+
+/// The stacks that are in use.
+#[derive(Default)]
+pub(super) struct Stacks {
+    by_name: Mutex<HashMap<String, Weak<Stack>>>,
+    /// Shared by the writers of single stacks.
+    all: RwLock<()>,
+}
+
+#[derive(Default)]
+pub(super) struct Stack {
+    writing: Arc<tokio::sync::Mutex<()>>,
+    /// The number of the running deployment, if a later one would end it.
+    pub replaceable: Mutex<Option<u64>>,
+}
+
+impl Stacks {
+    /// The state of a stack. It is forgotten when nobody has it.
+    pub fn get(&self, name: &str) -> Arc<Stack> {
+        let mut by_name = self.by_name.lock();
+        if let Some(stack) = by_name.get(name).and_then(Weak::upgrade) {
+            return stack;
+        }
+        if by_name.len() == by_name.capacity() {
+            by_name.retain(|_, stack| stack.strong_count() > 0);
+        }
+        let stack = Arc::default();
+        by_name.insert(name.to_owned(), Arc::downgrade(&stack));
+        stack
+    }
+
+    /// The lock to hold from reading a stack until the writes that follow from it are made.
+    /// Otherwise the end of one deployment could remove a secret that the plan of the next one
+    /// counts on.
+    pub async fn lock(&self, name: &str) -> impl Send + use<'_> {
+        let stack = self.get(name);
+        (stack.writing.clone().lock_owned().await, self.all.read().await, stack)
+    }
+
+    /// The same for all stacks.
+    pub async fn lock_all(&self) -> impl Send {
+        self.all.write().await
+    }
+}

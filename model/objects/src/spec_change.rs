@@ -1,0 +1,20 @@
+//! What a service keeps of its current spec when it gets another one.
+
+use skep_proto::{skep::SpecChange, swarmkit::ServiceSpec};
+
+use crate::{autoscale, sticky};
+
+/// The spec that is stored when a service goes from `current` to `asked`.
+pub fn stored_spec(current: &ServiceSpec, asked: &ServiceSpec, change: SpecChange) -> ServiceSpec {
+    let (mut spec, replicas) = (asked.clone(), autoscale::replicas(current));
+    if change == SpecChange::Rollback {
+        // A rollback undoes scaling to 0.
+        autoscale::keep_replicas(&mut spec, replicas.filter(|count| *count > 0));
+    } else {
+        autoscale::keep_replicas_in_update(&mut spec, replicas);
+    }
+    if change != SpecChange::Update {
+        sticky::keep_label(current, &mut spec);
+    }
+    spec
+}

@@ -1,0 +1,70 @@
+//! What the update status of a service means. Docker's states do not tell: a canary that waits for
+//! the operator is stored as paused, like an update that has failed.
+
+use skep_proto::{
+    canary::{awaits_promotion, is_holding, step_message},
+    swarmkit::{Service, update_status::UpdateState},
+};
+
+/// Where the last update of a service stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UpdatePhase {
+    /// The spec has needed no update so far.
+    None,
+    /// Tasks are being replaced.
+    Updating,
+    /// The canaries of a step are starting.
+    CanaryStarting,
+    /// The canaries run, and the managers will promote or fail them.
+    CanaryHolding,
+    /// The canaries run, and only the operator continues the update.
+    AwaitsPromotion,
+    /// The update has failed, and is paused.
+    Failed,
+    /// Tasks are returning to the previous spec.
+    RollingBack,
+    /// The rollback has failed, and is paused.
+    RollbackFailed,
+    /// The update has ended.
+    Completed,
+    /// The rollback has ended.
+    RolledBack,
+}
+
+impl UpdatePhase {
+    /// The phase of a service.
+    pub fn of(service: &Service) -> UpdatePhase {
+        match service.update_status.as_ref().map(|status| status.state()).unwrap_or_default() {
+            _ if awaits_promotion(service) => UpdatePhase::AwaitsPromotion,
+            _ if is_holding(service) => UpdatePhase::CanaryHolding,
+            _ if step_message(service).is_some() => UpdatePhase::CanaryStarting,
+            UpdateState::Unknown => UpdatePhase::None,
+            UpdateState::Updating => UpdatePhase::Updating,
+            UpdateState::Paused => UpdatePhase::Failed,
+            UpdateState::Completed => UpdatePhase::Completed,
+            UpdateState::RollbackStarted => UpdatePhase::RollingBack,
+            UpdateState::RollbackPaused => UpdatePhase::RollbackFailed,
+            UpdateState::RollbackCompleted => UpdatePhase::RolledBack,
+        }
+    }
+
+    /// Whether an update or a rollback has gone through all slots.
+    pub fn has_ended(self) -> bool {
+        matches!(self, Self::Completed | Self::RolledBack)
+    }
+
+    /// Whether a failure has paused an update or a rollback.
+    pub fn has_failed(self) -> bool {
+        matches!(self, Self::Failed | Self::RollbackFailed)
+    }
+
+    /// Whether a canary step starts or holds.
+    pub fn is_canary_step(self) -> bool {
+        matches!(self, Self::CanaryStarting | Self::CanaryHolding | Self::AwaitsPromotion)
+    }
+
+    /// Whether the last change was a rollback.
+    pub fn is_rollback(self) -> bool {
+        matches!(self, Self::RollingBack | Self::RollbackFailed | Self::RolledBack)
+    }
+}

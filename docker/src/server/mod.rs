@@ -32,6 +32,7 @@ mod read_ahead;
 mod reply;
 mod serve;
 mod services;
+mod stack_deploy;
 mod state;
 mod stock_swarm;
 mod swarm;
@@ -58,7 +59,7 @@ pub use guard::{Admission, Guard};
 pub use serve::{serve, serve_per_connection};
 pub use skep_listener::{serve_with, tls};
 
-use self::{engine::Engine, error::ApiError};
+use self::{engine::Engine, error::ApiError, stack_deploy::StackDeploy};
 use crate::backend::{Backend, Swarm};
 
 /// The state that all handlers share.
@@ -83,6 +84,7 @@ pub struct Server {
     context: Arc<Context>,
     router: Router,
     guarded: Option<Arc<guard::Guarded>>,
+    stack_deploy: StackDeploy,
 }
 
 impl Server {
@@ -125,7 +127,7 @@ impl Server {
             .method_not_allowed_fallback(containers::fallback)
             .fallback(containers::fallback)
             .with_state(Arc::clone(&context));
-        Server { context, router, guarded: None }
+        Server { context, router, guarded: None, stack_deploy: StackDeploy::default() }
     }
 
     /// Handles one request. Errors become responses.
@@ -135,7 +137,11 @@ impl Server {
             moved => Ok(moved),
         });
         let mut response = match moved {
-            Ok(None) => self.route(request).await,
+            Ok(None) => {
+                self.stack_deploy.observe(&request);
+                request.extensions_mut().insert(self.stack_deploy.clone());
+                self.route(request).await
+            }
             Ok(Some(to)) => (StatusCode::MOVED_PERMANENTLY, [(LOCATION, to)]).into_response(),
             Err(error) => error.into_response(),
         };

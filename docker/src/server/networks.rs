@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use skep_proto::swarmkit;
 
 use super::{
-    Context,
+    Context, StackDeploy,
     body::RequestBody,
     engine::{self, Engine},
     error::ApiError,
@@ -61,9 +61,11 @@ async fn lookup(context: &Context) -> Result<Swarm, ApiError> {
 async fn list(
     State(context): State<Arc<Context>>,
     Extension(version): Extension<ApiVersion>,
+    Extension(deploy): Extension<StackDeploy>,
     parameters: Parameters,
     request: Request,
 ) -> Result<Response, ApiError> {
+    deploy.before_list(&context, &parameters).await?;
     let local = match &context.engine {
         Some(engine) => Some(engine.ask(request).await?),
         None => None,

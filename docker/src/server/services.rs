@@ -10,6 +10,7 @@ use axum::{
 };
 use http::{HeaderMap, StatusCode};
 use serde_json::json;
+use skep_objects::autoscale;
 use skep_proto::{
     interned::Interned,
     swarmkit::{
@@ -22,7 +23,7 @@ use skep_proto::{
 use tonic::{Code, Status};
 
 use super::{
-    Context,
+    Context, StackDeploy,
     body::RequestBody,
     error::ApiError,
     find::find,
@@ -55,10 +56,12 @@ pub fn routes() -> Router<Arc<Context>> {
 async fn list(
     State(context): State<Arc<Context>>,
     Extension(version): Extension<ApiVersion>,
+    Extension(deploy): Extension<StackDeploy>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let swarm = context.swarm().await?;
     let filters = parameters.filters(&FILTERS)?;
+    deploy.before_list(&context, &parameters).await?;
     let runtimes = filters.values("runtime");
     let asked = Filters {
         name_prefixes: filters.values("name"),
@@ -176,6 +179,7 @@ async fn inspect(
 async fn create(
     State(context): State<Arc<Context>>,
     Extension(version): Extension<ApiVersion>,
+    Extension(deploy): Extension<StackDeploy>,
     headers: HeaderMap,
     RequestBody(body): RequestBody,
 ) -> Result<Response, ApiError> {
@@ -186,6 +190,7 @@ async fn create(
     let mut task = Interned::into_message(spec.task.take().unwrap_or_default());
     let of_image = pull::prepare(&context, version, &mut task, pull::options(&headers)).await;
     spec.task = Some(task.into());
+    deploy.before_write(&context, &spec).await?;
     let warnings = warnings(of_image, &spec);
     let service = if spec.annotations.as_ref().is_some_and(|own| own.name.is_empty()) {
         create_with_random_name(&mut swarm, spec).await?
@@ -241,6 +246,7 @@ async fn update(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
     Extension(api): Extension<ApiVersion>,
+    Extension(deploy): Extension<StackDeploy>,
     parameters: Parameters,
     headers: HeaderMap,
     RequestBody(body): RequestBody,
@@ -270,11 +276,12 @@ async fn update(
     };
     let of_image = pull::prepare(&context, api, &mut task, options).await;
     spec.task = Some(task.into());
+    if deploy.before_write(&context, &spec).await? {
+        autoscale::keep_replicas(&mut spec, service.spec.as_ref().and_then(autoscale::replicas));
+    }
     let mut warnings = warnings(of_image, &spec);
-    if let Some(ignored) = service
-        .spec
-        .as_ref()
-        .and_then(|stored| skep_objects::autoscale::ignored_replicas(stored, &spec))
+    if let Some(ignored) =
+        service.spec.as_ref().and_then(|stored| autoscale::ignored_replicas(stored, &spec))
     {
         warnings.get_or_insert_default().push(ignored);
     }

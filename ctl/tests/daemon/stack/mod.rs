@@ -1,6 +1,7 @@
 //! Stacks on real managers with simulated workers.
 
 mod canaries;
+mod docker_client;
 mod failures;
 mod managers;
 mod released;
@@ -121,9 +122,7 @@ configs: {motd: {file: ./motd}}
 secrets: {key: {file: ./key}}
 ";
     let daemon = Daemon::with_workers(1);
-    let exported = |line: &String| line.trim().strip_prefix("export ").map(str::to_owned);
-    let host = daemon.said().iter().filter_map(exported).find(|e| e.starts_with("DOCKER_HOST="));
-    let docker = format!("{} docker stack", host.unwrap());
+    let docker = format!("{} stack", docker_client::command(&daemon));
     for (name, content) in [("compose.yaml", FILE), ("motd", "hello"), ("key", "secret")] {
         daemon.write(name, content);
     }

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::hijack::{ContainerStreams, Hijacked};
 use self::stream::{ClientStream, Io};
-use super::Server;
+use super::{Server, StackDeploy};
 
 /// Serves requests until the client leaves or `shutdown`.
 pub async fn serve(
@@ -32,6 +32,7 @@ pub async fn serve(
     let accepted = shutdown.run_until_cancelled(timeout(HEAD_TIMEOUT, ClientStream::accept(io)));
     let Some(stream) = accepted.await else { return Ok(()) };
     let stream = stream??;
+    let server = Server { stack_deploy: StackDeploy::default(), ..server };
     if stream.is_http2() {
         serve_http2(server, stream, shutdown).await?
     } else {

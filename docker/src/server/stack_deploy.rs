@@ -1,0 +1,128 @@
+//! Recognizes `docker stack deploy`, so that it takes turns with the deployments of its stack.
+//!
+//! Docker's API has no call for it. But no other command of Docker's CLI asks for `/info` and then
+//! lists the objects of one stack, and it does both on one connection before its first write.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::extract::Request;
+use http::{StatusCode, header::USER_AGENT};
+use parking_lot::Mutex;
+use skep_objects::{labels, quote::bare};
+use skep_proto::{
+    skep::{CancelDeploymentsRequest, WaitDeploymentRequest},
+    swarmkit::ServiceSpec,
+};
+use tokio::time::{Instant, sleep};
+use tonic::Code;
+
+use super::{Context, error::ApiError, parameters::Parameters};
+
+/// How long the command waits for its turn. It can show nothing meanwhile.
+const TURN_TIMEOUT: Duration = Duration::from_secs(600);
+/// How long it waits for a new leader meanwhile.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// What the requests of one connection have shown. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct StackDeploy(Arc<Mutex<State>>);
+
+#[derive(Default, PartialEq)]
+enum State {
+    #[default]
+    Other,
+    AskedForInfo,
+    Deploying {
+        stack: String,
+        /// Whether a deployment is stuck or holds, and must end before the first write.
+        must_cancel: bool,
+    },
+}
+
+impl StackDeploy {
+    /// Looks at a request whose path has no version.
+    pub fn observe(&self, request: &Request) {
+        let agent = request.headers().get(USER_AGENT);
+        let is_cli = agent.is_some_and(|agent| agent.as_bytes().starts_with(b"Docker-Client/"));
+        // A proxy may use the connection for the next command, which begins with a ping.
+        if !is_cli || request.uri().path() == "/_ping" {
+            *self.0.lock() = State::Other;
+        } else if request.uri().path() == "/info" {
+            *self.0.lock() = State::AskedForInfo;
+        }
+    }
+
+    /// Delays the command's first list until the stack's deployments have ended or can be replaced.
+    pub(super) async fn before_list(
+        &self,
+        context: &Context,
+        parameters: &Parameters,
+    ) -> Result<(), ApiError> {
+        if *self.0.lock() != State::AskedForInfo {
+            return Ok(());
+        }
+        if let Some(stack) = parameters.any_filters()?.labels("label").remove(labels::STACK) {
+            let must_cancel = wait_for_turn(context, &stack).await?;
+            *self.0.lock() = State::Deploying { stack, must_cancel };
+        }
+        Ok(())
+    }
+
+    /// Ends the deployment that the command replaces. Returns whether the command writes `spec`.
+    pub(super) async fn before_write(
+        &self,
+        context: &Context,
+        spec: &ServiceSpec,
+    ) -> Result<bool, ApiError> {
+        let cancelled = match &mut *self.0.lock() {
+            State::Deploying { stack, must_cancel }
+                if labels::text(spec, labels::STACK) == Some(stack) =>
+            {
+                std::mem::take(must_cancel).then(|| stack.clone())
+            }
+            _ => return Ok(false),
+        };
+        if let Some(stack) = cancelled {
+            context
+                .backend
+                .deployments()
+                .cancel_deployments(CancelDeploymentsRequest { stack })
+                .await?;
+        }
+        Ok(true)
+    }
+}
+
+/// Returns whether a deployment is left that can be replaced.
+async fn wait_for_turn(context: &Context, stack: &str) -> Result<bool, ApiError> {
+    let started = Instant::now();
+    let (mut version, mut answered_at) = (0, started);
+    loop {
+        let request = WaitDeploymentRequest { stack: stack.to_owned(), number: 0, version };
+        let running = match context.backend.deployments().wait_deployment(request).await {
+            Ok(running) => running.into_inner(),
+            Err(status) => match status.code() {
+                // None runs, the leader runs none, or the client cannot change the stack anyway.
+                Code::NotFound | Code::Unimplemented | Code::PermissionDenied => return Ok(false),
+                _ if answered_at.elapsed() >= LEADER_TIMEOUT => return Err(status.into()),
+                _ => {
+                    sleep(RETRY_DELAY).await;
+                    continue;
+                }
+            },
+        };
+        if running.is_replaceable {
+            return Ok(true);
+        }
+        (version, answered_at) = (running.version, Instant::now());
+        if started.elapsed() >= TURN_TIMEOUT {
+            let (number, stack) = (running.deployment.unwrap_or_default().number, bare(stack));
+            let text = format!(
+                "deployment {number} of stack {stack} is still running, so nothing was changed; \
+                 see 'skep stack status {stack}', and deploy again when it has ended"
+            );
+            return Err(ApiError::new(StatusCode::CONFLICT, text));
+        }
+    }
+}

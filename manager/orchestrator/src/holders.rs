@@ -40,15 +40,27 @@ pub(super) fn awaits_rollback(service: &Service, tasks: &[&Arc<Task>]) -> bool {
         && last_task(tasks).is_some_and(|last| is_rolled_back(service, last, tasks))
 }
 
+/// The last task of a slot that has used up its attempts, and gets new ones with the same containers.
+pub(super) fn retried_task<'a>(
+    service: &Service,
+    tasks: &[&'a Arc<Task>],
+) -> Option<&'a Arc<Task>> {
+    last_task(tasks).filter(|last| has_failed_under_other_settings(service, last, tasks))
+}
+
 /// Whether the slot is down because tasks with the service's containers have failed there.
 pub(super) fn is_failing(service: &Service, tasks: &[&Arc<Task>]) -> bool {
-    let is_starting = |task: &Task| is_wanted(task) && state(task) < TaskState::Running as i32;
     tasks.iter().rfind(|task| !is_starting(task)).is_some_and(|last| {
         last.desired_state < TaskState::Remove as i32
             && ended_by_itself(last)
             && !has_completed(last)
             && has_containers_of(service, last)
     })
+}
+
+/// Whether the task is wanted, and has not run yet.
+pub(super) fn is_starting(task: &Task) -> bool {
+    is_wanted(task) && state(task) < TaskState::Running as i32
 }
 
 /// Whether the slot keeps its outdated task, because the new one has failed in this update as often

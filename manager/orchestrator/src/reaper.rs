@@ -7,7 +7,7 @@ use skep_objects::{
 };
 use skep_proto::swarmkit::{Cluster, Task, TaskState};
 
-use super::{change::Change, restart::attempts_max, slot::SlotState};
+use super::{change::Change, restart::attempts_max, slot::SlotState, unix_micros::UnixMicros};
 
 /// Whether the task can be deleted now: it should be removed and no worker has it, or it is
 /// orphaned and has no service.
@@ -39,7 +39,10 @@ pub(super) fn prune(slot: &SlotState<'_>) -> Pruning {
     let waits = newest.is_some_and(|task| task.desired_state == TaskState::Ready as i32);
     let kept = if waits { 2 } else { 1 };
     let removable = slot.tasks.len().saturating_sub(kept);
-    for task in &slot.tasks[..removable] {
+    let mut candidates = slot.tasks[..removable].to_vec();
+    // A task can outlive the new ones of a failed update. Its end is then the latest news.
+    candidates.sort_by_key(|task| task.status.as_ref().map(UnixMicros::of_status));
+    for task in candidates {
         if excess == 0 {
             break;
         }

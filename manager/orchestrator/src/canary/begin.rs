@@ -1,6 +1,6 @@
-//! Whether a new spec starts a canary update, continues one, or ends one.
+//! Whether a new spec starts a canary update, continues one, or ends one, and which spec is stable.
 
-use skep_objects::settings::ServiceSettings;
+use skep_objects::{settings::ServiceSettings, update_phase::UpdatePhase};
 use skep_proto::{
     prost_types::Timestamp,
     skep::Canary,
@@ -10,7 +10,7 @@ use skep_resources::ReadError;
 use skep_store::Tables;
 
 use super::CanaryUpdate;
-use crate::{dirty::has_same_containers, slot::replicas, update::config};
+use crate::{dirty::has_same_containers, slot::replicas};
 
 /// Why a new spec is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -26,8 +26,8 @@ pub enum BeginError {
     Unreadable(#[from] ReadError),
 }
 
-/// The canary update for `new`, which is `old` with its next spec. If there is one, `new` gets the
-/// stable spec as its previous one, and its update status. `version` is that of the store.
+/// The canary update for `new`, which is `old` with its next spec. `new` gets the stable spec as
+/// its previous one, and with canaries its update status. `version` is that of the store.
 pub fn begin(
     tables: &Tables,
     old: &Service,
@@ -35,19 +35,16 @@ pub fn begin(
     version: u64,
     now: Timestamp,
 ) -> Result<Option<Canary>, BeginError> {
-    let (Some(old_spec), Some(spec)) = (&old.spec, &new.spec) else { return Ok(None) };
+    keep_stable_spec(tables, old, new);
+    let (Some(old_spec), Some(spec), Some(stable)) = (&old.spec, &new.spec, &new.previous_spec)
+    else {
+        return Ok(None);
+    };
     let Ok(Some(policy)) = ServiceSettings::of(spec).canary_policy() else { return Ok(None) };
     let running = skep_resources::canary::get(tables, old)?;
     if running.is_none() && has_same_containers(&old_spec.task, &spec.task) {
         return Ok(None);
     }
-    // A spec whose update has failed is not stable either.
-    let (stable, stable_version) = match &old.previous_spec {
-        Some(previous) if running.is_some() || config::state(old) == UpdateState::Paused => {
-            (previous, old.previous_spec_version)
-        }
-        _ => (old_spec, old.spec_version),
-    };
     let has_no_tasks =
         running.is_none() && [old, &*new].iter().any(|service| replicas(service) == Some(0));
     if has_same_containers(&stable.task, &spec.task) || has_no_tasks {
@@ -72,7 +69,6 @@ pub fn begin(
     let update = CanaryUpdate { record, policy };
     // An abort does not undo scaling.
     new.previous_spec = Some(ServiceSpec { mode: spec.mode, ..stable.clone() });
-    new.previous_spec_version = stable_version;
     new.update_status = Some(UpdateStatus {
         state: UpdateState::Updating.into(),
         message: update.message("starting"),
@@ -80,4 +76,25 @@ pub fn begin(
         completed_at: None,
     });
     Ok(Some(update.record))
+}
+
+/// Keeps the way back of an update that has not succeeded: one with canaries, one that has failed,
+/// and one that `new` only continues. A rollback would otherwise lead to the bad release.
+fn keep_stable_spec(tables: &Tables, old: &Service, new: &mut Service) {
+    let (Some(stable), Some(old_spec), Some(spec)) = (&old.previous_spec, &old.spec, &new.spec)
+    else {
+        return;
+    };
+    let is_unproven = match UpdatePhase::of(old) {
+        _ if skep_resources::canary::is_in_progress(tables, old) => true,
+        UpdatePhase::Failed => true,
+        UpdatePhase::Updating => has_same_containers(&old_spec.task, &spec.task),
+        _ => false,
+    };
+    if is_unproven {
+        // Scaling is not undone, unless it was a part of the update.
+        let mode = if spec.mode == old_spec.mode { stable.mode } else { spec.mode };
+        new.previous_spec = Some(ServiceSpec { mode, ..stable.clone() });
+        new.previous_spec_version = old.previous_spec_version;
+    }
 }

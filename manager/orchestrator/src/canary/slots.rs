@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use skep_objects::{
-    task::{ended_by_itself, is_alive, state},
+    task::{created_at, ended_by_itself, is_alive, state},
     task_source::TaskSource,
 };
 use skep_proto::swarmkit::{Node, Service, Task, TaskState};
@@ -11,16 +11,21 @@ use skep_store::Tables;
 
 use crate::{
     dirty::{differs_from, has_other_socket, is_dirty},
-    holders::holders,
+    holders::{holders, retried_task},
     nodes::is_unavailable,
     restart::node_of,
     task::Slot,
     update::UpdatePlan,
 };
 
-/// Whether the newest task that holds the slot has the service's new spec.
+/// Whether the newest task that holds the slot, or is tried again, has the service's new spec.
 pub(crate) fn is_canary(tables: &Tables, service: &Service, tasks: &[&Arc<Task>]) -> bool {
-    let newest = holders(service, tasks).pop();
+    let age =
+        |task: &&Arc<Task>| (created_at(task), task.spec_version.map(|version| version.index));
+    let newest = holders(service, tasks)
+        .into_iter()
+        .max_by_key(age)
+        .or_else(|| retried_task(service, tasks));
     newest.is_some_and(|task| !is_dirty(service, task, node_of(task, tables)))
 }
 

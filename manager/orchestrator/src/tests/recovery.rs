@@ -1,6 +1,6 @@
 //! A service recovers after a bad release has used up its restart attempts.
 
-use skep_objects::labels::CANARY;
+use skep_objects::labels::{CANARY, PREPARE_FIRST};
 use skep_proto::{
     ids::ServiceId,
     swarmkit::{
@@ -201,5 +201,26 @@ async fn a_slot_that_keeps_failing_gets_the_canary() {
         assert_eq!(world.running(web).len(), 2);
         release(&mut world, web, "v2").await;
         assert_recovered(&world, web, "v1 v2", UpdateState::Updating);
+    }
+}
+
+#[tokio::test]
+async fn changes_of_a_failed_update_stop_no_other_task_and_keep_the_way_back() {
+    for mut spec in specs() {
+        spec.update = Some(UpdateConfig { parallelism: 1, ..Default::default() });
+        set_label(&mut spec, PREPARE_FIRST, "false");
+        let (mut world, web) = running(spec).await;
+        world.images.insert("missing".into(), Image::Rejected);
+        world.images.insert("mistyped".into(), Image::Rejected);
+        for image in ["missing", "missing", "mistyped", "mistyped"] {
+            release(&mut world, web, image).await;
+            assert_eq!(
+                (world.running(web).len(), world.update_state(web)),
+                (2, UpdateState::Paused)
+            );
+        }
+        roll_back(&world, web).await;
+        world.pass(seconds(60)).await;
+        assert_recovered(&world, web, "v1", UpdateState::RollbackCompleted);
     }
 }

@@ -173,3 +173,12 @@ async fn a_label_stops_the_old_task_at_once() {
     scene.world.settle().await;
     assert_eq!(scene.world.running(scene.web), []);
 }
+
+#[tokio::test]
+async fn the_history_keeps_a_task_that_has_outlived_many_successors() {
+    let mut scene = Scene::new(replicated(1)).await;
+    scene.release("missing").await;
+    scene.release("v2").await;
+    let tables = scene.world.store.view();
+    assert!(tables.get_text::<Task>(&scene.old[0].id).is_some());
+}

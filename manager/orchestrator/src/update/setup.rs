@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     dirty::is_dirty,
-    holders::{awaits_rollback, has_no_attempt_left, holders, is_failing},
+    holders::{awaits_rollback, has_no_attempt_left, holders, is_failing, is_starting},
     restart::node_of,
     task::Slot,
     unix_micros::UnixMicros,
@@ -33,9 +33,9 @@ pub(in super::super) struct UpdateSetup<'a> {
     /// Outdated slots. Those without a running task come first, because updating them costs
     /// nothing.
     dirty: Vec<(Cost, Slot)>,
-    /// Slots in which an earlier update to the same containers has failed. They are tried first,
-    /// so that scaling or a repeated update does not cost another running task.
-    failing: Vec<Slot>,
+    /// Slots in which an earlier update to the same containers has no running task yet. They come
+    /// first, so that scaling or a repeated update does not stop another task.
+    unfinished: Vec<Slot>,
     /// When the update began, if this one resumes it.
     resumed_from: Option<UnixMicros>,
 }
@@ -73,7 +73,7 @@ impl<'a> UpdateSetup<'a> {
             now,
             update,
             dirty: Vec::new(),
-            failing: Vec::new(),
+            unfinished: Vec::new(),
             resumed_from,
         }
     }
@@ -88,7 +88,7 @@ impl<'a> UpdateSetup<'a> {
         let clean = holders.iter().rev().find(|t| !self.is_dirty(t));
         match (&holders[..], clean) {
             ([], _) if awaits_rollback(self.service, tasks) => self.dirty.push((Cost::Idle, slot)),
-            ([], _) | ([_], Some(_)) if self.has_failed_before(tasks) => self.failing.push(slot),
+            ([], _) | ([_], Some(_)) if self.is_unfinished(tasks) => self.unfinished.push(slot),
             ([], _) => {}
             ([_], Some(clean)) => self.moved(slot, clean, tasks),
             ([_], None) if has_no_attempt_left(self.service, tasks) => {}
@@ -112,17 +112,20 @@ impl<'a> UpdateSetup<'a> {
             return None;
         }
         if !self.dirty.is_empty() {
-            self.dirty.extend(self.failing.iter().map(|slot| (Cost::InProgress, *slot)));
+            self.dirty.extend(self.unfinished.iter().map(|slot| (Cost::InProgress, *slot)));
         }
         self.dirty.sort_unstable();
         self.update.enqueue(self.dirty.into_iter().map(|(_, slot)| slot));
         Some(self.update)
     }
 
-    /// Whether the slot is failing with the new containers, and not by this update.
-    fn has_failed_before(&self, tasks: &[&Arc<Task>]) -> bool {
-        let has_failed_now = |task: &&Arc<Task>| self.has_made(task) && ended_by_itself(task);
-        is_failing(self.service, tasks) && !tasks.iter().any(has_failed_now)
+    /// Whether an earlier update has given the slot the new containers, and they fail or are still
+    /// starting.
+    fn is_unfinished(&self, tasks: &[&Arc<Task>]) -> bool {
+        if is_failing(self.service, tasks) {
+            return !tasks.iter().any(|task| self.has_made(task) && ended_by_itself(task));
+        }
+        matches!(tasks, [.., old, new] if is_starting(new) && !self.has_made(new) && self.is_dirty(old))
     }
 
     /// Whether this update has made the task, before it was resumed.

@@ -1,17 +1,18 @@
 //! `skep-bench waits`: what the operator of a small swarm waits for, on three real engines that are
 //! all managers. Skep and stock Docker get the same commands, from Docker's client.
 
+mod downtime;
 mod engine_log;
+mod registry;
 mod swarm;
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use serde::Serialize;
-use serde_json::json;
 use skep_testkit::docker_hosts::DockerHosts;
 
-use self::{engine_log::Wait, swarm::Swarm};
+use self::{downtime::UPDATES, engine_log::Wait, registry::Registry, swarm::Swarm};
 use crate::{
     clusters::named_skepd_programs,
     output::{table, write_json},
@@ -55,6 +56,19 @@ struct Measured {
     wait: Wait,
 }
 
+#[derive(Serialize)]
+struct Downtime {
+    target: String,
+    update: &'static str,
+    seconds: f64,
+}
+
+#[derive(Default, Serialize)]
+struct Results {
+    measurements: Vec<Measured>,
+    downtimes: Vec<Downtime>,
+}
+
 impl Waits {
     /// Measures and prints.
     pub fn run(self) -> anyhow::Result<()> {
@@ -63,17 +77,16 @@ impl Waits {
             targets.push((name, Some(program.canonicalize()?)));
         }
         targets.extend((!self.no_docker).then(|| ("docker".to_owned(), None)));
-        let mut measured = Vec::new();
+        let mut results = Results::default();
         for round in 1..=self.rounds {
             for (name, skepd) in &targets {
-                measured.extend(
-                    measure(name, skepd.as_deref())
-                        .with_context(|| format!("round {round}, target {name}"))?,
-                );
+                measure(name, skepd.as_deref(), &mut results)
+                    .with_context(|| format!("round {round}, target {name}"))?;
             }
         }
         let row = |event: &str, target: &str| {
-            let rounds = measured.iter().filter(|m| m.event == event && m.target == target);
+            let rounds =
+                results.measurements.iter().filter(|m| m.event == event && m.target == target);
             let shown = |value: fn(&Wait) -> f64, digits| {
                 Summary::shown(rounds.clone().map(|m| value(&m.wait)), digits)
             };
@@ -102,23 +115,36 @@ impl Waits {
                 rows
             )
         );
-        write_json(self.json.as_deref(), &json!({ "measurements": measured }))
+        let row = |update: &str, target: &str| {
+            let rounds =
+                results.downtimes.iter().filter(|m| m.update == update && m.target == target);
+            [update.to_owned(), target.to_owned(), Summary::shown(rounds.map(|m| m.seconds), 2)]
+        };
+        let rows = UPDATES
+            .iter()
+            .flat_map(|(update, _)| targets.iter().map(|(name, _)| row(update, name)));
+        println!("\n{}", table(["UPDATE OF ONE REPLICA", "TARGET", "DOWNTIME, S"], rows));
+        write_json(self.json.as_deref(), &serde_json::to_value(results)?)
     }
 }
 
-fn measure(target: &str, skepd: Option<&Path>) -> anyhow::Result<Vec<Measured>> {
-    let hosts = DockerHosts::start(3)?;
+fn measure(target: &str, skepd: Option<&Path>, results: &mut Results) -> anyhow::Result<()> {
+    let mut hosts = DockerHosts::start_with(&[&["--insecure-registry", "0.0.0.0/0"][..]; 3])?;
+    let registry = Registry::start(hosts.subnet().local_addr())?;
     let mut swarm = Swarm::form(hosts.hosts(), skepd)?;
-    let mut measured = Vec::new();
     for (event, cause) in EVENTS {
         let wait = cause(&mut swarm).context(event)?;
         eprintln!(
             "{target}: {event} {:.2} s, {:.0} ms of it in the control plane",
             wait.seconds, wait.control_ms
         );
-        measured.push(Measured { target: target.to_owned(), event, wait });
+        results.measurements.push(Measured { target: target.to_owned(), event, wait });
     }
-    drop(swarm);
-    hosts.stop()?;
-    Ok(measured)
+    for (update, cause) in UPDATES {
+        let seconds = cause(&swarm, &registry).context(update)?;
+        eprintln!("{target}: {update}, {seconds:.2} s of downtime");
+        results.downtimes.push(Downtime { target: target.to_owned(), update, seconds });
+    }
+    drop((swarm, registry));
+    Ok(hosts.stop()?)
 }

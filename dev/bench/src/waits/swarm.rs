@@ -17,7 +17,7 @@ use crate::machine::{IMAGE, Machine};
 const SERVICES: usize = 10;
 const WEB: &str = "shop_s0";
 const WEB_REPLICAS: usize = 3;
-const SERVICE_LABEL: &str = "com.docker.swarm.service.name";
+pub const SERVICE_LABEL: &str = "com.docker.swarm.service.name";
 
 const WAIT_LIMIT: Duration = Duration::from_secs(180);
 /// The times come from the logs, so this adds no error.
@@ -27,7 +27,7 @@ const REST: Duration = Duration::from_secs(3);
 
 pub struct Swarm<'s> {
     /// Those that run.
-    hosts: &'s [DockerHost],
+    pub hosts: &'s [DockerHost],
     /// `None` for stock managers.
     skepd: Option<&'s Path>,
     daemons: Vec<HostProcess>,
@@ -167,7 +167,7 @@ impl<'s> Swarm<'s> {
         Ok(())
     }
 
-    fn machine(&self, place: usize) -> Machine<'s> {
+    pub fn machine(&self, place: usize) -> Machine<'s> {
         Machine(
             &self.hosts[place],
             self.skepd.and_then(Path::parent).unwrap_or(Path::new("/usr/bin")),
@@ -175,14 +175,14 @@ impl<'s> Swarm<'s> {
     }
 
     /// Runs Docker's client at the manager of a machine.
-    fn docker(&self, place: usize, words: &str) -> anyhow::Result<String> {
+    pub fn docker(&self, place: usize, words: &str) -> anyhow::Result<String> {
         let socket =
             if self.skepd.is_some() { "/run/skep/docker.sock" } else { "/var/run/docker.sock" };
         self.machine(place).sh(&format!("docker -H unix://{socket} {words}"))
     }
 
     /// The IDs of the running containers with a label.
-    fn containers(&self, label: &str) -> anyhow::Result<Vec<String>> {
+    pub fn containers(&self, label: &str) -> anyhow::Result<Vec<String>> {
         let mut ids = Vec::new();
         for host in self.hosts {
             ids.extend(
@@ -193,7 +193,7 @@ impl<'s> Swarm<'s> {
     }
 
     /// Waits until each replica has a running container that is none of the `old` ones.
-    fn wait_for_containers(&self, old: &[String]) -> anyhow::Result<()> {
+    pub fn wait_for_containers(&self, old: &[String]) -> anyhow::Result<()> {
         until_blocking("all replicas to run", WAIT_LIMIT, || {
             sleep(POLL_INTERVAL);
             let running = self.containers(SERVICE_LABEL)?;

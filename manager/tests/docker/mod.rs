@@ -6,6 +6,7 @@ mod api;
 mod api_requests;
 mod backup;
 mod check;
+mod differential;
 mod failover;
 mod join;
 mod machines;

@@ -3,7 +3,8 @@
 //! The daemons and the agents are the product's, with TLS, HTTP/2 and their state folders. `world`
 //! gives them machines, a network and clocks. The `operator` uses the swarm while `faults` break
 //! the world, and the `invariants` check each step. Then the faults end, the swarm must converge,
-//! and removing all services must leave nothing behind.
+//! and removing all services must leave nothing behind. `rollouts` has the histories in which
+//! one service gets one command after the other.
 
 // First, so that its macro applies to all other modules.
 #[macro_use]
@@ -13,6 +14,7 @@ mod faults;
 mod invariants;
 mod operator;
 mod plan;
+mod rollouts;
 pub mod timeline;
 mod world;
 
@@ -20,7 +22,9 @@ use std::time::Duration;
 
 pub use plan::Plan;
 
-use self::{faults::Faults, invariants::Invariants, operator::Operator, world::World};
+use self::{
+    faults::Faults, invariants::Invariants, operator::Operator, plan::Scenario, world::World,
+};
 pub use crate::violation::Violation;
 
 /// Timeout for forming the swarm, without faults.
@@ -63,13 +67,23 @@ impl Simulation {
             invariants::convergence::check(&simulation.world)
         })?;
 
+        match plan.scenario {
+            Scenario::Rollouts => rollouts::run(self, plan.rng("rollouts"))?,
+            Scenario::Faults | Scenario::Autoscaling => self.run_with_faults(plan)?,
+        }
+
+        timeline::record("phase", "cleanup");
+        self.operator.remove_everything();
+        self.run_until("cleanup", CLEANUP_TIMEOUT, |simulation| {
+            invariants::cleanup::check(&simulation.world)
+        })
+    }
+
+    fn run_with_faults(&mut self, plan: &Plan) -> Result<(), Violation> {
         timeline::record("phase", "operations and faults");
-        let end = self.world.now() + plan.duration;
         self.faults.start(&self.world);
         self.operator.start(&self.world);
-        while self.world.now() < end {
-            self.step()?;
-        }
+        self.run_for(plan.duration)?;
 
         timeline::record("phase", "convergence");
         self.faults.end(&mut self.world);
@@ -78,13 +92,15 @@ impl Simulation {
             simulation.operator.has_finished(&simulation.world)?;
             invariants::convergence::check(&simulation.world)
         })?;
-        invariants::check_converged(&self.world, &self.operator.ledger())?;
+        invariants::check_converged(&self.world, &self.operator.ledger())
+    }
 
-        timeline::record("phase", "cleanup");
-        self.operator.remove_everything();
-        self.run_until("cleanup", CLEANUP_TIMEOUT, |simulation| {
-            invariants::cleanup::check(&simulation.world)
-        })
+    fn run_for(&mut self, duration: Duration) -> Result<(), Violation> {
+        let end = self.world.now() + duration;
+        while self.world.now() < end {
+            self.step()?;
+        }
+        Ok(())
     }
 
     fn step(&mut self) -> Result<(), Violation> {
@@ -99,14 +115,11 @@ impl Simulation {
         &mut self,
         name: &str,
         timeout: Duration,
-        condition: impl Fn(&Simulation) -> Result<(), Violation>,
+        mut condition: impl FnMut(&Simulation) -> Result<(), Violation>,
     ) -> Result<(), Violation> {
         let deadline = self.world.now() + timeout;
         loop {
-            let next_check = self.world.now() + CHECK_INTERVAL;
-            while self.world.now() < next_check {
-                self.step()?;
-            }
+            self.run_for(CHECK_INTERVAL)?;
             match condition(self) {
                 Err(missing) if self.world.now() >= deadline => {
                     return Err(violation!("{name}: after {timeout:?}, {missing}"));

@@ -31,7 +31,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// Real time after which a seed counts as hung. One takes seconds, also without optimizations.
 const SEED_TIMEOUT: Duration = Duration::from_secs(300);
 
-const BATCH_OPTIONS: [&str; 5] = ["first", "seeds", "twice", "cpu_time", "jobs"];
+const BATCH_OPTIONS: [&str; 6] = ["fail_fast", "first", "seeds", "twice", "cpu_time", "jobs"];
 
 /// Run the whole control plane in virtual time, with a random operator and random faults
 #[derive(Parser)]
@@ -61,6 +61,9 @@ struct Options {
     /// Start no more seeds once they have used this many seconds of CPU time
     #[arg(long, value_name = "SECONDS", value_parser = value_parser!(u32).range(1..))]
     cpu_time: Option<u32>,
+    /// Start no more seeds once one has failed
+    #[arg(long)]
+    fail_fast: bool,
     /// Seeds at a time [default: the number of cores]
     #[arg(long)]
     jobs: Option<NonZeroUsize>,
@@ -193,7 +196,12 @@ fn run_seeds(options: &Options) -> anyhow::Result<bool> {
             let number = taken.fetch_add(1, Relaxed);
             let is_out_of_time =
                 options.cpu_time.is_some_and(|limit| totals.lock().cpu_seconds >= f64::from(limit));
-            if number >= options.seeds || is_out_of_time || is_interrupted.load(Relaxed) {
+            let has_failed = options.fail_fast && totals.lock().failed > 0;
+            if number >= options.seeds
+                || has_failed
+                || is_out_of_time
+                || is_interrupted.load(Relaxed)
+            {
                 return Ok(());
             }
             check(options.first.wrapping_add(number), options, folder.path(), &totals)?;

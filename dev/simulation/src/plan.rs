@@ -8,6 +8,19 @@ use crate::{faults::FaultKind, operator::Operation};
 
 /// The seeds that are a multiple of this test the autoscaler.
 const AUTOSCALED_EVERY: u64 = 50;
+/// The other multiples of this have faults. The rest have rollouts, which take a seventh of the time.
+const FAULTS_EVERY: u64 = 4;
+
+/// What a history is about.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Scenario {
+    /// Random operations that overlap with each other and with faults.
+    Faults,
+    /// Workers report a noisy load, by which a service is autoscaled.
+    Autoscaling,
+    /// Commands for one service, whose results are checked one by one.
+    Rollouts,
+}
 
 /// The size of a swarm, and the operations and faults of one history. Each seed has a random subset
 /// of them: with all of them in each history, rare combinations would hide behind frequent ones.
@@ -32,8 +45,7 @@ pub struct Plan {
     pub(crate) latency: Duration,
     /// Raft entries between two snapshots.
     pub(crate) snapshot_interval: u64,
-    /// Whether workers report a noisy load, by which a service is autoscaled.
-    pub(crate) is_autoscaled: bool,
+    pub(crate) scenario: Scenario,
 }
 
 impl Plan {
@@ -42,7 +54,7 @@ impl Plan {
         let rng = &mut StdRng::seed_from_u64(seed);
         let plan = Plan {
             seed,
-            is_autoscaled: false,
+            scenario: Scenario::Faults,
             managers: pick(rng, &[1, 3, 3, 3, 3, 4, 5]),
             spare_daemons: pick(rng, &[0, 0, 1]),
             workers: pick(rng, &[1, 2, 2, 3, 3, 4, 5]),
@@ -54,14 +66,33 @@ impl Plan {
             latency: Duration::from_millis(pick(rng, &[0, 0, 3, 25])),
             snapshot_interval: pick(rng, &[20, 100, 10_000]),
         };
-        if seed.is_multiple_of(AUTOSCALED_EVERY) { plan.autoscaled() } else { plan }
+        if seed.is_multiple_of(AUTOSCALED_EVERY) {
+            plan.autoscaled()
+        } else if seed.is_multiple_of(FAULTS_EVERY) {
+            plan
+        } else {
+            plan.rollouts()
+        }
+    }
+
+    /// A small swarm. The history has its own commands, and kills the leader itself.
+    fn rollouts(self) -> Plan {
+        Plan {
+            scenario: Scenario::Rollouts,
+            managers: 1,
+            spare_daemons: 0,
+            workers: 3,
+            operations: Vec::new(),
+            faults: Vec::new(),
+            ..self
+        }
     }
 
     /// The autoscaler's windows are minutes long. So its histories are longer, and have little else
     /// than changes of leader.
     fn autoscaled(self) -> Plan {
         Plan {
-            is_autoscaled: true,
+            scenario: Scenario::Autoscaling,
             managers: 3,
             spare_daemons: 0,
             duration: Duration::from_secs(15 * 60),

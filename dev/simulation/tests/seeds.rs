@@ -29,9 +29,9 @@ fn a_seed_has_one_timeline_whatever_is_logged() {
         let text = run(args);
         text.lines().filter(|line| line.contains(" store ")).map(str::to_owned).collect()
     };
-    let quiet = changes(&["--seed", "2"]);
+    let quiet = changes(&["--seed", "4"]);
     assert!(quiet.len() > 20, "{quiet:?}");
-    assert_eq!(quiet, changes(&["--seed", "2", "--log", "debug"]));
+    assert_eq!(quiet, changes(&["--seed", "4", "--log", "debug"]));
     assert!(
         run(&["--first", "3", "--seeds", "2", "--twice", "--jobs", "1"])
             .contains("2 seeds, 0 failed")

@@ -5,7 +5,7 @@
 mod addresses;
 mod autoscaling;
 mod canaries;
-mod change;
+pub mod change;
 pub mod cleanup;
 pub mod convergence;
 mod durability;

@@ -90,9 +90,11 @@ fn may_be_replaced(tables: &Tables, service: &Service, node: &Node, task: &Task)
 /// Whether the service had more slots than it needs.
 fn is_surplus(service: &Service, before: &Tables) -> bool {
     let Some(Mode::Replicated(replicated)) = mode(service) else { return false };
-    let wanted =
-        before.all::<Task>().filter(|task| task.service_id == service.id && is_wanted(task));
-    let slots: std::collections::BTreeSet<u64> = wanted.map(|task| task.slot).collect();
+    // A task that is not restarted still has its slot.
+    let kept = before
+        .all::<Task>()
+        .filter(|task| task.service_id == service.id && task.desired_state() != TaskState::Remove);
+    let slots: std::collections::BTreeSet<u64> = kept.map(|task| task.slot).collect();
     slots.len() as u64 > replicated.replicas
 }
 

@@ -29,7 +29,7 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// A call with the line for the timeline.
 pub struct Call {
     what: String,
-    request: Request,
+    pub request: Request,
 }
 
 pub enum Request {
@@ -122,7 +122,7 @@ impl Call {
 }
 
 impl Request {
-    async fn send(self, channel: Channel, ledger: &Mutex<Ledger>) -> Result<(), Status> {
+    pub async fn send(self, channel: Channel, ledger: &Mutex<Ledger>) -> Result<(), Status> {
         let mut control = ControlClient::new(channel.clone());
         let mut workloads = WorkloadsClient::new(channel.clone());
         match self {

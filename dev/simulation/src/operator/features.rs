@@ -26,10 +26,7 @@ pub fn random_call(tables: &Tables, rng: &mut StdRng) -> Option<Call> {
         let (name, service_id) = (names::service(service), || service.id.clone());
         if canary::is_in_progress(tables, service) {
             calls.push(promote(service, rng.random_bool(0.3)));
-            calls.push(Call::new(
-                format!("abort: {name}"),
-                Request::Abort(AbortCanariesRequest { selector: selector(service) }),
-            ));
+            calls.push(abort(service));
         }
         if let Some(number) = revision::numbers(tables, &service.id).into_iter().choose(rng) {
             let request = RestoreRevisionRequest { service_id: service_id(), number };
@@ -89,7 +86,12 @@ fn selector(service: &Service) -> Option<CanarySelector> {
     Some(CanarySelector { target: Some(Target::ServiceId(service.id.clone())) })
 }
 
-fn promote(service: &Service, force: bool) -> Call {
+pub fn abort(service: &Service) -> Call {
+    let request = AbortCanariesRequest { selector: selector(service) };
+    Call::new(format!("abort: {}", names::service(service)), Request::Abort(request))
+}
+
+pub fn promote(service: &Service, force: bool) -> Call {
     let request = PromoteCanariesRequest { selector: selector(service), force };
     Call::new(format!("promote canaries: {}", names::service(service)), Request::Promote(request))
 }

@@ -1,8 +1,8 @@
 //! A random operator. It forms the swarm, changes it at random times, and repairs what the manual
 //! leaves to people.
 
-mod calls;
-mod features;
+pub mod calls;
+pub mod features;
 pub mod ledger;
 mod members;
 pub mod specs;
@@ -24,7 +24,11 @@ use self::{
     ledger::Ledger,
     members::Members,
 };
-use crate::{Plan, Violation, plan::interval, world::World};
+use crate::{
+    Plan, Violation,
+    plan::{Scenario, interval},
+    world::World,
+};
 
 /// Interval between two rounds of the work that does not depend on chance.
 const ROUND_INTERVAL: Duration = Duration::from_millis(400);
@@ -93,7 +97,7 @@ enum Phase {
 pub struct Operator {
     operations: Vec<Operation>,
     mean_interval: Duration,
-    is_autoscaled: bool,
+    scenario: Scenario,
     phase: Phase,
     members: Members,
     ledger: Arc<Mutex<Ledger>>,
@@ -111,7 +115,7 @@ impl Operator {
         Operator {
             operations: plan.operations.clone(),
             mean_interval: plan.operation_interval,
-            is_autoscaled: plan.is_autoscaled,
+            scenario: plan.scenario,
             phase: Phase::Setup,
             members: Members::new(plan),
             ledger: Arc::default(),
@@ -201,7 +205,7 @@ impl Operator {
         let Some(tables) = world.committed() else { return Vec::new() };
         let mut calls = self.members.remove_stale_nodes(world, tables, self.phase == Phase::Repair);
         match self.phase {
-            Phase::Setup => calls.extend(setup(tables, self.is_autoscaled, rng)),
+            Phase::Setup => calls.extend(setup(tables, self.scenario, rng)),
             Phase::Random { .. } => {}
             Phase::Repair => calls.extend(repairs(world, tables, self.number)),
             Phase::Cleanup => {
@@ -212,7 +216,7 @@ impl Operator {
     }
 }
 
-fn setup(tables: &Tables, is_autoscaled: bool, rng: &mut StdRng) -> Vec<Call> {
+fn setup(tables: &Tables, scenario: Scenario, rng: &mut StdRng) -> Vec<Call> {
     fn lacks<T: Object>(tables: &Tables, name: &str) -> bool {
         tables.find_one::<T>(By::Name(name.into())).is_none()
     }
@@ -222,7 +226,7 @@ fn setup(tables: &Tables, is_autoscaled: bool, rng: &mut StdRng) -> Vec<Call> {
     if lacks::<Network>(tables, specs::NETWORK) {
         calls.push(Call::new("create a network", Request::CreateNetwork(specs::NETWORK)));
     }
-    if is_autoscaled {
+    if scenario == Scenario::Autoscaling {
         let create = || {
             Call::new(
                 "create the autoscaled service",
@@ -230,7 +234,7 @@ fn setup(tables: &Tables, is_autoscaled: bool, rng: &mut StdRng) -> Vec<Call> {
             )
         };
         calls.extend(lacks::<Service>(tables, crate::world::load::SERVICE).then(create));
-    } else if calls.is_empty() {
+    } else if scenario == Scenario::Faults && calls.is_empty() {
         let services = FIRST_SERVICES.into_iter().filter(|name| lacks::<Service>(tables, name));
         calls.extend(services.map(|name| workload::create(name, tables, rng)));
     }

@@ -35,7 +35,7 @@ pub const DRAIN_DELAY: Duration = Duration::from_secs(3);
 pub const CRON_SECONDS: i64 = 6;
 
 /// Scripts of tasks that run until they are stopped.
-const WORKING_SCRIPTS: [&str; 3] =
+pub const WORKING_SCRIPTS: [&str; 3] =
     ["", "prepare=300ms start=200ms stop=700ms jitter=0.5", "prepare=2s start=1s stop=3s"];
 const FAILING_SCRIPTS: [&str; 3] =
     ["fail=prepare", "start=500ms fail=start", "run=1s exit=1 chance=0.5"];
@@ -188,7 +188,7 @@ fn job(max_concurrent: u64, total_completions: u64) -> Mode {
     Mode::ReplicatedJob(ReplicatedJob { max_concurrent, total_completions })
 }
 
-fn service(name: &str, mode: Mode, script: &str) -> ServiceSpec {
+pub fn service(name: &str, mode: Mode, script: &str) -> ServiceSpec {
     let restart = RestartPolicy {
         condition: match mode {
             Mode::ReplicatedJob(_) => restart_policy::RestartCondition::OnFailure.into(),
@@ -209,7 +209,7 @@ fn service(name: &str, mode: Mode, script: &str) -> ServiceSpec {
     spec
 }
 
-fn random_update(rng: &mut StdRng) -> UpdateConfig {
+pub fn random_update(rng: &mut StdRng) -> UpdateConfig {
     let actions = [FailureAction::Pause, FailureAction::Continue, FailureAction::Rollback];
     UpdateConfig {
         parallelism: rng.random_range(0..=2),
@@ -225,7 +225,7 @@ fn container_of(spec: &mut ServiceSpec) -> &mut ContainerSpec {
     spec.task.as_deref_mut().and_then(container).expect("all services run containers")
 }
 
-fn set_image(spec: &mut ServiceSpec, revision: u32, text: &str) {
+pub fn set_image(spec: &mut ServiceSpec, revision: u32, text: &str) {
     let container = container_of(spec);
     container.image = format!("app:{revision}");
     container.labels.insert(script::LABEL.into(), text.into());

@@ -23,7 +23,7 @@ pub use self::host::Host;
 use self::{
     daemon::DaemonProcess, network::Network, sockets::SharedNetwork, worker::WorkerProcess,
 };
-use crate::{Plan, Violation, timeline};
+use crate::{Plan, Violation, plan::Scenario, timeline};
 
 /// The length of a step while packets are underway.
 const BUSY_STEP: Duration = Duration::from_millis(1);
@@ -109,7 +109,7 @@ impl World {
     pub fn new(plan: &Plan) -> World {
         let network = Arc::new(Mutex::new(Network::new(plan.latency, plan.rng("network"))));
         let daemons = plan.managers + plan.spare_daemons;
-        let load = plan.is_autoscaled.then(load::Load::default);
+        let load = (plan.scenario == Scenario::Autoscaling).then(load::Load::default);
         let machine = |id| {
             let (name, program) = if id < daemons {
                 (format!("daemon-{}", id + 1), Program::Daemon(None))

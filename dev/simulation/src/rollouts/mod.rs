@@ -1,0 +1,180 @@
+//! Histories in which one `service` with several features gets random `commands`. After each one,
+//! the `rules` check what is `observed`. Nobody repairs anything, so a broken rollback shows.
+
+mod commands;
+mod observed;
+mod rules;
+mod service;
+
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use rand::{Rng as _, rngs::StdRng};
+use skep_proto::{
+    skep::{PlanRequest, PlanResponse, SpecChange, scheduling_client::SchedulingClient},
+    swarmkit::{Node, update_service_request::Rollback},
+};
+use tokio::time::timeout;
+use tonic::{Code, Status, transport::Channel};
+
+use self::{commands::Command, observed::Observed, rules::Episode, service::Features};
+use crate::{
+    Simulation, Violation,
+    operator::calls::{CALL_TIMEOUT, Call, Request},
+    plan::{interval, pick},
+    timeline,
+};
+
+const COMMANDS: u32 = 8;
+/// A service has settled when nothing has changed for this time.
+const QUIET_TIME: Duration = Duration::from_millis(2500);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The mean time from a command to the next one or to a kill, if one of these interrupts it.
+const INTERRUPTION_DELAY: Duration = Duration::from_millis(1200);
+
+pub fn run(simulation: &mut Simulation, mut rng: StdRng) -> Result<(), Violation> {
+    let features = Features::random(&mut rng);
+    timeline::record("plan", format_args!("{features:?}"));
+    let spec = Box::new(features.spec(pick(&mut rng, &[1, 2, 3, 3, 3])));
+    let created = simulation.send(Call::new("create", Request::CreateService(spec)))?;
+    created.map_err(|status| violation!("setup: {status}"))?;
+    let mut episode = Episode::new(features, simulation.settle()?);
+    for number in 1..=COMMANDS {
+        let now = Observed::of(&simulation.world);
+        let command = Command::random(&features, &now, episode.commands.is_empty(), &mut rng);
+        simulation.execute(command, number, &now, &mut episode)?;
+        if !matches!(command, Command::Deploy | Command::Outage) && rng.random_bool(0.35) {
+            simulation.run_for(interval(&mut rng, INTERRUPTION_DELAY))?;
+            if number < COMMANDS && rng.random_bool(0.6) {
+                continue;
+            }
+            simulation.restart_leader()?;
+        }
+        let now = simulation.settle()?;
+        episode.check(&now)?;
+        if now.is_healthy() {
+            episode = Episode::new(features, now);
+        }
+    }
+    Ok(())
+}
+
+impl Simulation {
+    /// Carries a command out after its dry run, and adds it to the episode unless it is refused.
+    fn execute(
+        &mut self,
+        command: Command,
+        number: u32,
+        now: &Observed,
+        episode: &mut Episode,
+    ) -> Result<(), Violation> {
+        let worker =
+            self.world.workers().find_map(|(_, worker)| now.tables.get_text::<Node>(worker.id()));
+        let worker = worker.expect("the workers have joined");
+        let Some(call) = command.call(&episode.features, now, worker, number) else {
+            episode.commands.push(command);
+            return self.cut_power().and_then(|()| self.settle()).and_then(|_| self.cut_power());
+        };
+        let preview = self.preview(&call)?;
+        let result = self.send(call)?;
+        let is_invalid = |error: Option<&Status>| {
+            error.is_some_and(|error| error.code() == Code::InvalidArgument)
+        };
+        if let Some(preview) = &preview
+            && (preview.is_err() && result.is_ok()
+                || preview.is_ok() && is_invalid(result.as_ref().err()))
+        {
+            return Err(violation!(
+                "preview: {command:?} gives {result:?}, its dry run {preview:?}"
+            ));
+        }
+        if result.is_ok() {
+            episode.commands.push(command);
+            episode.preview = preview.and_then(Result::ok);
+        }
+        Ok(())
+    }
+
+    /// The dry run of an update or a rollback.
+    fn preview(&mut self, call: &Call) -> Result<Option<Result<PlanResponse, Status>>, Violation> {
+        let Request::UpdateService(update) = &call.request else { return Ok(None) };
+        let change = match update.rollback() {
+            Rollback::None => SpecChange::Update,
+            Rollback::Previous => SpecChange::Rollback,
+        };
+        let request = PlanRequest {
+            service_id: update.service_id.clone(),
+            spec: update.spec.clone(),
+            service_version: update.service_version,
+            change: change.into(),
+        };
+        let plan = |channel| async {
+            Ok(SchedulingClient::new(channel).plan(request).await?.into_inner())
+        };
+        self.ask_leader(plan).map(Some)
+    }
+
+    fn send(&mut self, call: Call) -> Result<Result<(), Status>, Violation> {
+        timeline::record("operator", &call);
+        let ledger = self.operator.shared_ledger();
+        let result =
+            self.ask_leader(|channel| async move { call.request.send(channel, &ledger).await })?;
+        Ok(result.inspect_err(|status| timeline::record("operator", status.message())))
+    }
+
+    /// Makes a call at the leader's control socket, and runs until it is answered.
+    fn ask_leader<F>(&mut self, call: impl FnOnce(Channel) -> F) -> Result<F::Output, Violation>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let leader = self.world.leader().ok_or_else(|| violation!("there is no leader"))?;
+        let call = call(leader.daemon().expect("a leader runs").control.clone());
+        let answer = leader.host.spawn(async { timeout(CALL_TIMEOUT, call).await.ok() });
+        while !answer.is_finished() {
+            self.step()?;
+        }
+        let answer = answer.now_or_never().and_then(Result::ok).flatten();
+        answer.ok_or_else(|| violation!("ends: a call has timed out"))
+    }
+
+    fn restart_leader(&mut self) -> Result<(), Violation> {
+        if let Some(host) = self.world.leader().map(|leader| leader.host.id) {
+            timeline::record("fault", "the leader is killed");
+            self.world.kill(host);
+            self.world.start(host);
+        }
+        self.wait_for_sessions()
+    }
+
+    fn cut_power(&mut self) -> Result<(), Violation> {
+        timeline::record("fault", "all workers lose power");
+        for host in self.world.daemons().count()..self.world.machines.len() {
+            self.world.power_off(host);
+            self.world.start(host);
+        }
+        self.wait_for_sessions()
+    }
+
+    fn wait_for_sessions(&mut self) -> Result<(), Violation> {
+        self.run_until("convergence", SETTLE_TIMEOUT, |Simulation { world, .. }| {
+            let is_ready = world.leader().is_some()
+                && world.workers().all(|(_, worker)| worker.watch().borrow().session_id.is_some());
+            is_ready.then_some(()).ok_or_else(|| violation!("a worker has no session"))
+        })
+    }
+
+    /// Runs until the service does not change any more, apart from tasks that keep failing.
+    fn settle(&mut self) -> Result<Observed, Violation> {
+        let (mut last, mut changed_at) = (Observed::of(&self.world), self.world.now());
+        self.run_until("ends", SETTLE_TIMEOUT, |Simulation { world, .. }| {
+            let now = Observed::of(world);
+            if now.is_changing() || (&now.service, &now.serving) != (&last.service, &last.serving) {
+                changed_at = world.now();
+            }
+            last = now;
+            let is_quiet = world.now() - changed_at >= QUIET_TIME;
+            is_quiet.then_some(()).ok_or_else(|| violation!("{last}"))
+        })?;
+        Ok(last)
+    }
+}

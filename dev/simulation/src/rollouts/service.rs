@@ -1,0 +1,179 @@
+//! The service of a rollout history: a random combination of features, and its releases.
+
+use std::time::Duration;
+
+use rand::{Rng as _, rngs::StdRng};
+use skep_agent::simulated::script;
+use skep_objects::labels;
+use skep_proto::swarmkit::{
+    GlobalService, PortConfig, RestartPolicy, ServiceSpec, TaskSpec, UpdateConfig,
+    port_config::PublishMode,
+    restart_policy::RestartCondition,
+    service_spec::Mode,
+    update_config::{FailureAction, UpdateOrder},
+};
+
+use crate::{
+    invariants::change::container,
+    operator::specs::{self, DRAIN_DELAY, STACK, WORKING_SCRIPTS, set_label},
+    plan::pick,
+    world::worker::MEMORY_BYTES,
+};
+
+pub const NAME: &str = "shop_web";
+
+/// What the tasks of a spec do.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Release {
+    Fast,
+    Slow,
+    /// The image cannot be pulled.
+    Missing,
+    /// No node has the memory.
+    TooLarge,
+    /// The health check never passes.
+    Unhealthy,
+    /// It exits after a second.
+    Crashing,
+}
+
+impl Release {
+    pub const ALL: [Release; 6] =
+        [Self::Fast, Self::Slow, Self::Missing, Self::TooLarge, Self::Unhealthy, Self::Crashing];
+
+    pub fn of(spec: Option<&TaskSpec>) -> Release {
+        let script = &container(spec).expect("it runs containers").labels[script::LABEL];
+        let found = Release::ALL.into_iter().find(|release| release.script() == script);
+        found.expect("each spec is that of a release")
+    }
+
+    pub fn works(self) -> bool {
+        matches!(self, Release::Fast | Release::Slow)
+    }
+
+    fn script(self) -> &'static str {
+        match self {
+            Release::Fast => WORKING_SCRIPTS[0],
+            Release::Slow => "prepare=1500ms start=500ms stop=1s jitter=0.3",
+            Release::Missing => "prepare=500ms fail=prepare",
+            Release::TooLarge => "start=1ms",
+            Release::Unhealthy => "start=500ms fail=start",
+            Release::Crashing => "run=1s exit=1",
+        }
+    }
+}
+
+/// Why a node has room for only one task.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Exclusive {
+    HostPort,
+    Memory,
+    MaxReplicas,
+}
+
+/// What promotes the one canary.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Promotion {
+    Operator,
+    Time,
+    /// Time, and a query that never has a result.
+    QueryWithoutData,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Features {
+    pub is_global: bool,
+    pub is_sticky: bool,
+    has_drain_delay: bool,
+    pub update: UpdateConfig,
+    pub restart: RestartPolicy,
+    pub exclusive: Option<Exclusive>,
+    pub canary: Option<Promotion>,
+}
+
+impl Features {
+    pub fn random(rng: &mut StdRng) -> Features {
+        use RestartCondition::{Any, OnFailure};
+        let (update, is_global) = (specs::random_update(rng), rng.random_bool(0.2));
+        let exclusive =
+            pick(rng, &[Exclusive::HostPort, Exclusive::Memory, Exclusive::MaxReplicas]);
+        let promotions = [
+            Promotion::Operator,
+            Promotion::Operator,
+            Promotion::Time,
+            Promotion::QueryWithoutData,
+        ];
+        // With start-first, both tasks need room.
+        let stops_first = update.order() == UpdateOrder::StopFirst;
+        Features {
+            is_global,
+            is_sticky: stops_first && !is_global && rng.random_bool(0.3),
+            has_drain_delay: rng.random_bool(0.25),
+            update,
+            restart: RestartPolicy {
+                condition: pick(rng, &[Any, Any, OnFailure, RestartCondition::None]).into(),
+                delay: Duration::from_millis(700).try_into().ok(),
+                max_attempts: pick(rng, &[0, 1, 1, 2]),
+                window: None,
+            },
+            exclusive: (stops_first && rng.random_bool(0.6)).then_some(exclusive),
+            canary: rng.random_bool(0.4).then(|| pick(rng, &promotions)),
+        }
+    }
+
+    /// The first spec.
+    pub fn spec(&self, replicas: u64) -> ServiceSpec {
+        let mode = if self.is_global {
+            Mode::Global(GlobalService {})
+        } else {
+            specs::replicated(replicas)
+        };
+        let mut spec = specs::service(NAME, mode, "");
+        spec.update = Some(self.update);
+        spec.rollback =
+            Some(UpdateConfig { failure_action: FailureAction::Pause.into(), ..self.update });
+        let task = spec.task.get_or_insert_default();
+        task.restart = Some(self.restart);
+        if self.exclusive == Some(Exclusive::MaxReplicas) && !self.is_global {
+            task.placement.get_or_insert_default().max_replicas = 1;
+        }
+        let has_host_port = self.exclusive == Some(Exclusive::HostPort);
+        let mode = if has_host_port { PublishMode::Host } else { PublishMode::Ingress };
+        spec.endpoint.get_or_insert_default().ports.push(PortConfig {
+            target_port: 80,
+            published_port: 9090,
+            publish_mode: mode.into(),
+            ..Default::default()
+        });
+        let is_timed = self.canary.is_some_and(|promotion| promotion != Promotion::Operator);
+        let has_query = self.canary == Some(Promotion::QueryWithoutData);
+        for (is_set, label, value) in [
+            (true, labels::STACK, STACK),
+            (self.is_sticky, labels::STICKY, "true"),
+            (self.has_drain_delay, labels::DRAIN_DELAY, &format!("{}s", DRAIN_DELAY.as_secs())),
+            (self.canary.is_some(), labels::CANARY, "1"),
+            (self.canary.is_some(), labels::PROGRESS_DEADLINE, "10s"),
+            (is_timed, labels::CANARY_PROMOTE_AFTER, "3s"),
+            (has_query, labels::CANARY_QUERY, "errors"),
+            (has_query, labels::CANARY_MAX, "0"),
+        ] {
+            if is_set {
+                set_label(&mut spec, label, value);
+            }
+        }
+        self.release(&mut spec, Release::Fast, 0);
+        spec
+    }
+
+    /// Gives a spec the image with this number.
+    pub fn release(&self, spec: &mut ServiceSpec, release: Release, number: u32) {
+        specs::set_image(spec, number, release.script());
+        let resources = spec.task.get_or_insert_default().resources.get_or_insert_default();
+        resources.reservations.get_or_insert_default().memory_bytes =
+            match (release, self.exclusive) {
+                (Release::TooLarge, _) => 2 * MEMORY_BYTES,
+                (_, Some(Exclusive::Memory)) => MEMORY_BYTES,
+                _ => 0,
+            };
+    }
+}

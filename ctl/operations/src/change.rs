@@ -5,6 +5,7 @@ use skep_ctl_base::{
     errors::{Failure, is_out_of_sequence},
     resolve::resolve,
 };
+use skep_objects::update_phase::UpdatePhase;
 use skep_proto::swarmkit::{
     Service, ServiceSpec, UpdateServiceRequest, service_spec::Mode,
     update_service_request::Rollback,
@@ -16,7 +17,7 @@ const UPDATE_ATTEMPTS_MAX: usize = 20;
 /// Changes the spec of the service that `given` names with `edit`, which may run several times. A
 /// spec that stays as it is, is not sent: it would take the place of the previous one, and an
 /// update would be lost that could be rolled back. A job is sent anyway, since each update is a new
-/// run of it.
+/// run of it, and so is a service whose update has failed, which resumes that.
 pub async fn change(
     connection: &Connection,
     given: &str,
@@ -34,7 +35,10 @@ pub async fn change(
             return Err(Failure::Invalid(format!("cannot scale service {given}: {ignored}")));
         }
         let is_job = matches!(spec.mode, Some(Mode::ReplicatedJob(_) | Mode::GlobalJob(_)));
-        if service.spec.as_ref() == Some(&spec) && !is_job {
+        if service.spec.as_ref() == Some(&spec)
+            && !is_job
+            && UpdatePhase::of(&service) != UpdatePhase::Failed
+        {
             return Ok(service);
         }
         if let Some(changed) = send(connection, given, &service, spec, Rollback::None).await? {

@@ -6,11 +6,15 @@ use serde_json::{Value, json};
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
+    resolve::resolve,
 };
+use skep_deployer::convergence::{PROGRESS_DEADLINE, configured_pause};
+use skep_input::duration::duration_text;
+use skep_objects::service::is_job;
 use skep_proto::{
     moves::Drain,
     skep::{DeadlineAction, ListMovesRequest, ListMovesResponse, NodeDrain, TaskMove},
-    swarmkit::Node,
+    swarmkit::{Node, Service},
 };
 use tokio::time::{Instant, sleep};
 
@@ -81,12 +85,54 @@ pub struct MoveProgress<'c> {
     shown: BTreeSet<String>,
     left: u64,
     asked_before: bool,
+    /// The fewest moves that were left, and since when.
+    moves_min: u64,
+    progress_at: Instant,
 }
 
 impl<'c> MoveProgress<'c> {
     pub fn new(connection: &'c Connection, request: ListMovesRequest, quiet: bool) -> Self {
         let shown = BTreeSet::new();
-        MoveProgress { connection, request, quiet, shown, left: 0, asked_before: false }
+        MoveProgress {
+            connection,
+            request,
+            quiet,
+            shown,
+            left: 0,
+            asked_before: false,
+            moves_min: u64::MAX,
+            progress_at: Instant::now(),
+        }
+    }
+
+    /// Fails if no task has moved within the progress deadline. Configured pauses and jobs do not
+    /// count, and a drain with a deadline ends by itself.
+    pub async fn check_deadline(&mut self, listing: &ListMovesResponse) -> Result<(), Failure> {
+        if listing.moves_total < self.moves_min
+            || listing.nodes.iter().any(|node| node.deadline.is_some())
+        {
+            (self.moves_min, self.progress_at) = (listing.moves_total, Instant::now());
+        }
+        let Some(overdue) = self.progress_at.elapsed().checked_sub(PROGRESS_DEADLINE) else {
+            return Ok(());
+        };
+        for id in BTreeSet::from_iter(listing.moves.iter().map(|task| &task.service_id)) {
+            // The next listing tells if the service or the leader is gone.
+            let Ok(service) = resolve::<Service>(self.connection, id).await else { return Ok(()) };
+            if is_job(&service) || overdue < configured_pause(&service.spec.unwrap_or_default()) {
+                return Ok(());
+            }
+        }
+        let waiting = listing.moves.iter().take(TASKS_NAMED_MAX);
+        let causes: String =
+            waiting.map(|task| format!("{}: {}; ", name(task), task.waits_for)).collect();
+        let deadline = duration_text(PROGRESS_DEADLINE);
+        Err(Failure::Paused(
+            one_line(&format!(
+                "no task has moved for {deadline}; {causes}the managers keep trying"
+            ))
+            .to_string(),
+        ))
     }
 
     /// Returns the state of the moves. Every call after the first waits for one tick. Retries while

@@ -190,13 +190,13 @@ async fn create(
     let mut task = Interned::into_message(spec.task.take().unwrap_or_default());
     let of_image = pull::prepare(&context, version, &mut task, pull::options(&headers)).await;
     spec.task = Some(task.into());
-    deploy.before_write(&context, &spec).await?;
     let warnings = warnings(of_image, &spec);
     let service = if spec.annotations.as_ref().is_some_and(|own| own.name.is_empty()) {
         create_with_random_name(&mut swarm, spec).await?
     } else {
         create_with_spec(&mut swarm, spec).await?
     };
+    deploy.after_write(&context).await?;
     let mut created = json!({ "ID": service.id });
     if let Some(warnings) = warnings {
         created["Warnings"] = json!(warnings);
@@ -276,7 +276,7 @@ async fn update(
     };
     let of_image = pull::prepare(&context, api, &mut task, options).await;
     spec.task = Some(task.into());
-    if deploy.before_write(&context, &spec).await? {
+    if deploy.writes(&spec) {
         autoscale::keep_replicas(&mut spec, service.spec.as_ref().and_then(autoscale::replicas));
     }
     let mut warnings = warnings(of_image, &spec);
@@ -292,6 +292,7 @@ async fn update(
         rollback: rollback.into(),
     };
     swarm.update_service(request).await?;
+    deploy.after_write(&context).await?;
     Ok(Json(json!({ "Warnings": warnings })).into_response())
 }
 

@@ -35,7 +35,7 @@ enum State {
     AskedForInfo,
     Deploying {
         stack: String,
-        /// Whether a deployment is stuck or holds, and must end before the first write.
+        /// Whether a deployment is stuck or holds, and must end with the first write.
         must_cancel: bool,
     },
 }
@@ -69,19 +69,19 @@ impl StackDeploy {
         Ok(())
     }
 
-    /// Ends the deployment that the command replaces. Returns whether the command writes `spec`.
-    pub(super) async fn before_write(
-        &self,
-        context: &Context,
-        spec: &ServiceSpec,
-    ) -> Result<bool, ApiError> {
+    /// Whether this spec comes from the command's file.
+    pub(super) fn writes(&self, spec: &ServiceSpec) -> bool {
+        let of_spec = labels::text(spec, labels::STACK);
+        matches!(&*self.0.lock(), State::Deploying { stack, .. } if of_spec == Some(stack))
+    }
+
+    /// Ends the deployment that the command replaces. A command that is refused ends none.
+    pub(super) async fn after_write(&self, context: &Context) -> Result<(), ApiError> {
         let cancelled = match &mut *self.0.lock() {
-            State::Deploying { stack, must_cancel }
-                if labels::text(spec, labels::STACK) == Some(stack) =>
-            {
+            State::Deploying { stack, must_cancel } => {
                 std::mem::take(must_cancel).then(|| stack.clone())
             }
-            _ => return Ok(false),
+            State::Other | State::AskedForInfo => None,
         };
         if let Some(stack) = cancelled {
             context
@@ -90,7 +90,7 @@ impl StackDeploy {
                 .cancel_deployments(CancelDeploymentsRequest { stack })
                 .await?;
         }
-        Ok(true)
+        Ok(())
     }
 }
 

@@ -50,7 +50,7 @@ pub use self::{
         MoveReport, MoveWait, MovingTask, cancel, is_rebalanced, mark, rebalance,
         rebalance_on_return,
     },
-    nodes::is_eligible,
+    nodes::{has_matching_node, is_eligible},
     predict::{PredictedSlot, Restart, SlotChange, empty_slot_reason, predict, restart_of},
     records::{record_new_spec, remove_obsolete_records},
     restart::NoRestartReason,

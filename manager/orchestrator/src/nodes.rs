@@ -5,6 +5,7 @@ use skep_proto::swarmkit::{
     Node, Service, node_spec::Availability, node_status::State, service_spec::Mode,
 };
 use skep_scheduler::placement::{Constraints, can_run_tasks};
+use skep_store::Tables;
 
 use super::unix_micros::UnixMicros;
 
@@ -85,6 +86,12 @@ pub fn is_eligible(service: &Service, node: &Node) -> bool {
         Some(Mode::Replicated(_) | Mode::ReplicatedJob(_)) | None => return false,
     };
     eligibility(service, Some(node)) == Eligibility::Eligible
+}
+
+/// Whether a node meets the constraints of the service, available or not.
+pub fn has_matching_node(tables: &Tables, service: &Service) -> bool {
+    let mut nodes = tables.all::<Node>().filter(|node| !skep_objects::node::is_paired_daemon(node));
+    nodes.any(|node| meets_constraints(TaskSource::current(service), node))
 }
 
 /// Whether the node meets the spec's constraints. Invalid constraints match no node.

@@ -135,14 +135,19 @@ fn by_slot<'a>(tables: &'a Tables, service: &Service) -> BTreeMap<Slot, Vec<&'a 
     slots
 }
 
-/// The newest wanted task of a slot, and what would happen to it.
+/// The running task of a slot, or else its newest wanted one, and what would happen to it.
 fn occupied(
     tables: &Tables,
     service: &Service,
     at: Slot,
     tasks: &[&Arc<Task>],
 ) -> Option<PredictedSlot> {
-    let task = tasks.iter().rev().find(|task| is_wanted(task))?;
+    let wanted = tasks.iter().filter(|task| is_wanted(task));
+    let Some(task) = wanted.max_by_key(|task| state(task) == TaskState::Running as i32) else {
+        // A slot that has used up its attempts gets a new task with a new spec.
+        let is_outdated = is_dirty(service, last_task(tasks)?, None);
+        return is_outdated.then(|| predicted(SlotChange::Create, at, None));
+    };
     let change = if is_dirty(service, task, node_of(task, tables)) {
         SlotChange::Replace
     } else {
@@ -185,6 +190,7 @@ fn per_node(
     for node in tables.all::<Node>() {
         let Ok(at) = node.id.parse().map(Slot::Node) else { continue };
         let present = slots.get(&at).and_then(|tasks| occupied(tables, service, at, tasks));
+        let present = present.filter(|slot| slot.task.is_some());
         all.extend(match (eligibility(service, Some(node)), present) {
             (Eligibility::Eligible, None) => Some(predicted(SlotChange::Create, at, None)),
             (Eligibility::Eligible | Eligibility::KeepsTask, present) => present,

@@ -14,7 +14,7 @@ use skep_store::Tables;
 
 use super::{
     canary::{CanaryUpdate, slots::is_canary},
-    holders::holders,
+    holders::{holders, is_failing},
     task::Slot,
 };
 
@@ -68,7 +68,9 @@ pub(super) fn scale(
     let mut keep = taken;
     if missing == 0 && (held.len() as u64) > replicas {
         if !is_sticky {
-            keep = by_canary_share(tables, service, held);
+            let is_down = |(_, tasks): &&Occupied<'_>| is_failing(service, tasks) && !runs(tasks);
+            let down: HashSet<u64> = slots.iter().filter(is_down).map(|(slot, _)| *slot).collect();
+            keep = by_canary_share(tables, service, held, &down);
         }
         let kept = usize::try_from(replicas).unwrap_or(usize::MAX);
         vacate.extend(keep.split_off(kept.min(keep.len())));
@@ -97,12 +99,15 @@ fn by_canary_share(
     tables: &Tables,
     service: &Service,
     held: Vec<(u64, Vec<&Arc<Task>>)>,
+    down: &HashSet<u64>,
 ) -> Vec<u64> {
-    let Ok(Some(canary)) = CanaryUpdate::of(tables, service) else { return by_priority(held) };
+    let Ok(Some(canary)) = CanaryUpdate::of(tables, service) else {
+        return by_priority(held, down);
+    };
     let canaries = held.iter().filter(|(_, tasks)| is_canary(tables, service, tasks));
     let canaries: HashSet<u64> = canaries.map(|(slot, _)| *slot).collect();
     let (mut first, stable): (Vec<u64>, Vec<u64>) =
-        by_priority(held).into_iter().partition(|slot| canaries.contains(slot));
+        by_priority(held, down).into_iter().partition(|slot| canaries.contains(slot));
     let surplus = first.split_off(canary.limit(tables, service).min(first.len()));
     [first, stable, surplus].concat()
 }
@@ -119,10 +124,8 @@ fn lowest_free(taken: &[u64], count: usize) -> Vec<u64> {
 
 /// Slots by priority, those to keep first. The first task on each node comes before any second one,
 /// running tasks before others, and low numbers before high ones. Slots with several tasks, or
-/// without a node, come last.
-fn by_priority(mut held: Vec<(u64, Vec<&Arc<Task>>)>) -> Vec<u64> {
-    let runs =
-        |tasks: &[&Arc<Task>]| tasks.iter().any(|task| state(task) == TaskState::Running as i32);
+/// without a node, come after these, and those that are `down` after a failure last.
+fn by_priority(mut held: Vec<(u64, Vec<&Arc<Task>>)>, down: &HashSet<u64>) -> Vec<u64> {
     // A successor may never start, so its slot is worth as much as the task that runs there.
     for (_, tasks) in &mut held {
         tasks.retain(|task| predecessor(task).is_none());
@@ -141,6 +144,10 @@ fn by_priority(mut held: Vec<(u64, Vec<&Arc<Task>>)>) -> Vec<u64> {
         };
         ranked.push((rank, *slot));
     }
-    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.sort_by_key(|(rank, slot)| (down.contains(slot), *rank));
     ranked.into_iter().map(|(_, slot)| slot).collect()
+}
+
+fn runs(tasks: &[&Arc<Task>]) -> bool {
+    tasks.iter().any(|task| state(task) == TaskState::Running as i32)
 }

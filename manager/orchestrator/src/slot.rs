@@ -301,6 +301,9 @@ impl<'a> SlotState<'a> {
             return false;
         }
         if let Some(old) = healthy.last().filter(|_| !UpdatePlan::of(self.service).start_first) {
+            if self.has_failed_update(newest) {
+                return false;
+            }
             let task = self.create_successor(old, rng, decision);
             decision.moved = id(&task).filter(|_| !ended_by_itself(newest));
             return true;

@@ -8,11 +8,13 @@ use skep_objects::{
     settings::ServiceSettings,
     successor::{REPLACES_LABEL, mark, predecessor},
     task::{id, state},
+    update_phase::UpdatePhase,
 };
 use skep_proto::swarmkit::{Task, TaskState};
 
 use super::{
     change::Change,
+    dirty::is_dirty,
     restart::{Start, start},
     slot::{Decision, SlotState},
     unix_micros::UnixMicros,
@@ -68,11 +70,20 @@ impl<'a> SlotState<'a> {
         if !may_stop {
             return;
         }
+        if is_successor && !old.is_empty() && self.has_failed_update(new) {
+            return decision.desire(new, TaskState::Shutdown);
+        }
         old.into_iter().for_each(|old| decision.desire(old, TaskState::Shutdown));
         decision.desire(new, TaskState::Ready);
         if is_successor {
             decision.changes.extend(id(new).map(|id| Change::Label(id, REPLACES_LABEL, None)));
         }
+    }
+
+    /// Whether the task belongs to an update that a failure has paused. Such an update stops no
+    /// running task until the operator resumes it, also if the missing image appears.
+    pub(super) fn has_failed_update(&self, task: &Task) -> bool {
+        UpdatePhase::of(self.service).has_failed() && !is_dirty(self.service, task, None)
     }
 
     /// Whether the successor `new` can start as soon as `old` has stopped.

@@ -3,8 +3,10 @@
 
 use skep_proto::{
     canary::{awaits_promotion, is_holding, step_message},
-    swarmkit::{Service, update_status::UpdateState},
+    swarmkit::{Service, Task, update_status::UpdateState},
 };
+
+use crate::task::{created_at, ended_by_itself};
 
 /// Where the last update of a service stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,4 +69,15 @@ impl UpdatePhase {
     pub fn is_rollback(self) -> bool {
         matches!(self, Self::RollingBack | Self::RollbackFailed | Self::RolledBack)
     }
+}
+
+/// The error of the newest task that has failed since the service's last update began.
+pub fn last_error<'t>(service: &Service, tasks: impl Iterator<Item = &'t Task>) -> Option<&'t str> {
+    let started = service.update_status.as_ref()?.started_at?;
+    let failures = tasks.filter(|task| ended_by_itself(task)).filter_map(|task| {
+        let status = task.status.as_ref().filter(|status| !status.err.is_empty())?;
+        let at = status.applied_at.or(status.timestamp)?;
+        (at.seconds >= started.seconds).then_some((created_at(task), status.err.as_str()))
+    });
+    failures.max().map(|(_, error)| error)
 }

@@ -102,6 +102,9 @@ impl Rebalance {
             if left == 0 {
                 return Ok(());
             }
+            if self.wait.limit().is_none() {
+                progress.check_deadline(&listing).await?;
+            }
             if let Some(limit) = self.wait.limit().filter(|limit| started.elapsed() >= *limit) {
                 return Err(Failure::NotConverged {
                     what: "not all tasks moved".into(),

@@ -149,6 +149,9 @@ impl Drain {
                     return Ok(());
                 }
             }
+            if self.wait.limit().is_none() {
+                progress.check_deadline(&listing).await?;
+            }
             if let Some(limit) = self.wait.limit().filter(|limit| started.elapsed() >= *limit) {
                 return Err(Failure::NotConverged {
                     what: format!("{names} did not become empty"),

@@ -50,7 +50,7 @@ fn it_ends_a_deployment_whose_canary_holds_without_data() {
     assert!(held.contains("Deployment 2 holds") && held.contains("has no data"), "{held}");
     succeeds(&daemon, &format!("V=3 {} {DEPLOY}", command(&daemon)));
     let history = succeeds(&daemon, "skep stack history shop");
-    assert!(history.contains("cancelled"), "{history}");
+    assert!(!history.contains("started"), "{history}");
     assert_eq!(succeeds(&daemon, IMAGES), "app:3\napp:3\n");
 }
 

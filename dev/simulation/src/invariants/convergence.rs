@@ -45,6 +45,7 @@ pub fn check(world: &World) -> Result<(), Violation> {
             .map_err(|what| violation!("service {name}: {what}"))?;
     }
     check_workers(world, tables)?;
+    super::secrets::check_at_rest(world, tables)?;
     check_stack(tables)
 }
 

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use skep_objects::task::has_ended;
 use skep_proto::swarmkit::Task;
+use skep_store::Tables;
 
 use super::change::{Change, container};
 use crate::{Violation, world::World};
@@ -40,4 +42,19 @@ impl Secrets {
         }
         Ok(())
     }
+}
+
+/// Once the swarm has converged, tasks that have ended are no reason to have a secret.
+pub fn check_at_rest(world: &World, tables: &Tables) -> Result<(), Violation> {
+    for (machine, worker) in world.workers() {
+        let tasks =
+            tables.all::<Task>().filter(|task| task.node_id == worker.id() && !has_ended(task));
+        let containers = tasks.filter_map(|task| container(task.spec.as_deref()));
+        let used: Vec<_> =
+            containers.flat_map(|own| &own.secrets).map(|own| &own.secret_id).collect();
+        if let Some(secret) = worker.node().held().iter().find(|secret| !used.contains(secret)) {
+            return Err(violation!("{} still has secret {secret}", machine.host.name));
+        }
+    }
+    Ok(())
 }

@@ -56,7 +56,7 @@ fn has_reason(tables: &Tables, before: &Tables, task: &Task) -> bool {
     let (Some(service), Some(node)) = (service, tables.get_text::<Node>(&task.node_id)) else {
         return true;
     };
-    is_outdated(service, task) && may_be_replaced(tables, service, node, task)
+    is_outdated(service, task) && may_be_replaced(tables, before, service, node, task)
         || is_surplus(service, before)
         || skep_resources::canary::is_in_progress(tables, service)
             && canaries::slots(before, service).len() > 1
@@ -71,12 +71,21 @@ fn is_outdated(service: &Service, task: &Task) -> bool {
 }
 
 /// An update must not stop a task that serves before another one of its slot is prepared.
-fn may_be_replaced(tables: &Tables, service: &Service, node: &Node, task: &Task) -> bool {
+fn may_be_replaced(
+    tables: &Tables,
+    before: &Tables,
+    service: &Service,
+    node: &Node,
+    task: &Task,
+) -> bool {
+    // The next update may have superseded it within the same step.
+    let was_wanted =
+        |other: &Task| before.get_text::<Task>(&other.id).is_some_and(|old| is_wanted(old));
     let is_prepared = |other: &Task| {
         (&other.service_id, other.slot) == (&task.service_id, task.slot)
             && (task.slot > 0 || other.node_id == task.node_id)
             && other.id != task.id
-            && is_wanted(other)
+            && (is_wanted(other) || was_wanted(other))
             && state(other) >= TaskState::Ready
             && state(other) != TaskState::Rejected
     };

@@ -46,19 +46,26 @@ pub enum Command {
 }
 
 impl Command {
+    /// `last` is the last command since the service was healthy.
     pub fn random(
         features: &Features,
         now: &Observed,
-        is_healthy: bool,
+        last: Option<Command>,
         rng: &mut StdRng,
     ) -> Command {
+        // People try again after a failure.
+        let bad_release = Command::Update(Release::Unhealthy);
+        if (last == Some(bad_release) || last == Some(Command::Outage)) && rng.random() {
+            return pick(rng, &[bad_release, Command::Label]);
+        }
+        let is_healthy = last.is_none();
         let revisions = revision::numbers(&now.tables, &now.service.id);
         let can_move = features.is_global || features.exclusive.is_none() && !features.is_sticky;
         let restarts = features.restart.condition() != RestartCondition::None;
         loop {
             return match rng.random_range(0..22) {
                 0..=5 => Command::Update(pick(rng, &Release::ALL)),
-                6..=7 => Command::Update(Release::Unhealthy),
+                6..=7 => bad_release,
                 8 => Command::UpdateWithPort,
                 9 if is_healthy && now.release() == Release::Fast => Command::Deploy,
                 10..=11 => Command::Label,

@@ -41,7 +41,7 @@ pub fn run(simulation: &mut Simulation, mut rng: StdRng) -> Result<(), Violation
     let mut episode = Episode::new(features, simulation.settle()?);
     for number in 1..=COMMANDS {
         let now = Observed::of(&simulation.world);
-        let command = Command::random(&features, &now, episode.commands.is_empty(), &mut rng);
+        let command = Command::random(&features, &now, episode.commands.last().copied(), &mut rng);
         simulation.execute(command, number, &now, &mut episode)?;
         if !matches!(command, Command::Deploy | Command::Outage) && rng.random_bool(0.35) {
             simulation.run_for(interval(&mut rng, INTERRUPTION_DELAY))?;

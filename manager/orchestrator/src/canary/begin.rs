@@ -10,7 +10,7 @@ use skep_resources::ReadError;
 use skep_store::Tables;
 
 use super::CanaryUpdate;
-use crate::{dirty::has_same_containers, slot::replicas};
+use crate::{dirty::has_same_containers, slot::replicas, update::report::IN_PROGRESS};
 
 /// Why a new spec is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,7 +35,7 @@ pub fn begin(
     version: u64,
     now: Timestamp,
 ) -> Result<Option<Canary>, BeginError> {
-    keep_stable_spec(tables, old, new);
+    keep_stable_spec(tables, old, new, now);
     let (Some(old_spec), Some(spec), Some(stable)) = (&old.spec, &new.spec, &new.previous_spec)
     else {
         return Ok(None);
@@ -80,7 +80,7 @@ pub fn begin(
 
 /// Keeps the way back of an update that has not succeeded: one with canaries, one that has failed,
 /// and one that `new` only continues. A rollback would otherwise lead to the bad release.
-fn keep_stable_spec(tables: &Tables, old: &Service, new: &mut Service) {
+fn keep_stable_spec(tables: &Tables, old: &Service, new: &mut Service, now: Timestamp) {
     let (Some(stable), Some(old_spec), Some(spec)) = (&old.previous_spec, &old.spec, &new.spec)
     else {
         return;
@@ -96,5 +96,12 @@ fn keep_stable_spec(tables: &Tables, old: &Service, new: &mut Service) {
         let mode = if spec.mode == old_spec.mode { stable.mode } else { spec.mode };
         new.previous_spec = Some(ServiceSpec { mode, ..stable.clone() });
         new.previous_spec_version = old.previous_spec_version;
+        // The update continues, even if it has reached every slot.
+        new.update_status = has_same_containers(&old_spec.task, &spec.task).then(|| UpdateStatus {
+            state: UpdateState::Updating.into(),
+            message: IN_PROGRESS.to_owned(),
+            started_at: Some(now),
+            completed_at: None,
+        });
     }
 }

@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use skep_objects::{
     canary::CanaryPolicy, cron::as_job, settings::ServiceSettings, task_source::TaskSource,
+    update_phase::UpdatePhase,
 };
 use skep_proto::{
     canary::STEP_MESSAGE,
@@ -116,7 +117,17 @@ impl SlotService {
 /// The service of a slot, with the spec that applies there.
 pub(crate) fn service_at(tables: &Tables, at: SlotId) -> Option<SlotService> {
     let service = tables.get::<Service>(&at.service)?;
-    let is_stable = skep_resources::canary::is_in_progress(tables, service)
+    let is_stable = (skep_resources::canary::is_in_progress(tables, service)
+        || keeps_previous_spec(service))
         && !slots::is_canary(tables, service, &tasks_at(tables, at));
     Some(if is_stable { SlotService::stable(service) } else { SlotService::current(service) })
+}
+
+/// Whether an update has failed, and the slots that it has not reached restart with the previous
+/// spec. They cannot with other ports, which all tasks of a service share.
+fn keeps_previous_spec(service: &Service) -> bool {
+    let (Some(spec), Some(previous)) = (&service.spec, &service.previous_spec) else {
+        return false;
+    };
+    UpdatePhase::of(service) == UpdatePhase::Failed && spec.endpoint == previous.endpoint
 }

@@ -1,6 +1,6 @@
 //! A service recovers after a bad release has used up its restart attempts.
 
-use skep_objects::labels::{CANARY, PREPARE_FIRST};
+use skep_objects::labels::CANARY;
 use skep_proto::{
     ids::ServiceId,
     swarmkit::{
@@ -14,13 +14,20 @@ use super::world::{
     Image, World, replicated, seconds, set_image, set_label, wire_seconds, with_mode,
 };
 
-/// A replicated and a global service, each with three tasks and two restart attempts.
-fn specs() -> [ServiceSpec; 2] {
-    [replicated(3), with_mode(Mode::Global(GlobalService {}))].map(|mut spec| {
-        spec.task.as_mut().unwrap().restart =
-            Some(RestartPolicy { max_attempts: 2, delay: wire_seconds(1), ..Default::default() });
-        spec.update = Some(UpdateConfig { parallelism: 0, ..Default::default() });
-        spec
+/// A replicated and a global service with three tasks: first with two restart attempts, then with
+/// none.
+fn specs() -> impl Iterator<Item = ServiceSpec> {
+    [RestartCondition::Any, RestartCondition::None].into_iter().flat_map(|condition| {
+        [replicated(3), with_mode(Mode::Global(GlobalService {}))].map(|mut spec| {
+            spec.task.as_mut().unwrap().restart = Some(RestartPolicy {
+                condition: condition.into(),
+                max_attempts: 2,
+                delay: wire_seconds(1),
+                window: None,
+            });
+            spec.update = Some(UpdateConfig { parallelism: 0, ..Default::default() });
+            spec
+        })
     })
 }
 
@@ -170,7 +177,7 @@ async fn given_up(spec: ServiceSpec) -> (World, ServiceId) {
 
 #[tokio::test]
 async fn a_change_or_a_rollback_of_a_label_gives_used_up_slots_all_their_attempts() {
-    for spec in specs() {
+    for spec in specs().take(2) {
         for is_rollback in [false, true] {
             let (mut world, web) = given_up(spec.clone()).await;
             if is_rollback {
@@ -208,11 +215,10 @@ async fn a_slot_that_keeps_failing_gets_the_canary() {
 async fn changes_of_a_failed_update_stop_no_other_task_and_keep_the_way_back() {
     for mut spec in specs() {
         spec.update = Some(UpdateConfig { parallelism: 1, ..Default::default() });
-        set_label(&mut spec, PREPARE_FIRST, "false");
         let (mut world, web) = running(spec).await;
-        world.images.insert("missing".into(), Image::Rejected);
-        world.images.insert("mistyped".into(), Image::Rejected);
-        for image in ["missing", "missing", "mistyped", "mistyped"] {
+        world.images.insert("v2".into(), Image::Unhealthy);
+        world.images.insert("v3".into(), Image::Unhealthy);
+        for image in ["v2", "v2", "v3", "v3"] {
             release(&mut world, web, image).await;
             assert_eq!(
                 (world.running(web).len(), world.update_state(web)),

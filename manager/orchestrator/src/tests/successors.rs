@@ -36,6 +36,13 @@ fn specs() -> impl Iterator<Item = ServiceSpec> {
     })
 }
 
+/// One replica, whose update does not pause.
+fn continuing() -> ServiceSpec {
+    let mut spec = replicated(1);
+    spec.update.as_mut().unwrap().set_failure_action(FailureAction::Continue);
+    spec
+}
+
 struct Scene {
     world: World,
     web: ServiceId,
@@ -102,7 +109,7 @@ async fn a_missing_image_fails_the_update_by_its_action_and_stops_nothing() {
 
 #[tokio::test]
 async fn attempts_follow_the_restart_policy() {
-    for (mut spec, expected) in specs().step_by(2).zip([12..15, 1..2, 3..4]) {
+    for (mut spec, expected) in specs().step_by(2).zip([12..16, 1..2, 3..4]) {
         spec.mode = replicated(1).mode;
         spec.update.as_mut().unwrap().set_failure_action(FailureAction::Continue);
         let mut scene = Scene::new(spec).await;
@@ -134,7 +141,7 @@ async fn a_rollback_or_another_update_drops_only_the_successor() {
 
 #[tokio::test]
 async fn the_old_task_runs_through_the_restart_delay_of_its_successor() {
-    let mut spec = replicated(1);
+    let mut spec = continuing();
     let policy = RestartPolicy { delay: wire_seconds(100), ..Default::default() };
     spec.task.as_mut().unwrap().restart =
         Some(RestartPolicy { condition: RestartCondition::Any.into(), ..policy });
@@ -176,9 +183,28 @@ async fn a_label_stops_the_old_task_at_once() {
 
 #[tokio::test]
 async fn the_history_keeps_a_task_that_has_outlived_many_successors() {
-    let mut scene = Scene::new(replicated(1)).await;
+    let mut scene = Scene::new(continuing()).await;
     scene.release("missing").await;
     scene.release("v2").await;
     let tables = scene.world.store.view();
     assert!(tables.get_text::<Task>(&scene.old[0].id).is_some());
+}
+
+#[tokio::test]
+async fn a_paused_update_waits_for_the_operator_and_restarts_the_old_spec() {
+    for spec in specs().take(2) {
+        let mut scene = Scene::new(spec).await;
+        scene.release("missing").await;
+        scene.world.images.remove("missing");
+        scene.world.pass(seconds(60)).await;
+        // An older leader would start a waiting task beside the old one.
+        assert_eq!(scene.world.wanted(scene.web), scene.old);
+        for task in &scene.old {
+            scene.world.end(&task.id, TaskState::Failed).await;
+        }
+        scene.world.pass(seconds(60)).await;
+        assert_eq!(scene.world.running_images(scene.web), "v1");
+        scene.release("missing").await;
+        assert_eq!(scene.world.running_images(scene.web), "missing");
+    }
 }

@@ -128,7 +128,7 @@ async fn failures_do_what_the_config_says() {
 #[tokio::test]
 async fn a_paused_update_goes_on_when_the_operator_says_so() {
     let (mut world, web) = up(replicated(3)).await;
-    world.images.insert("bad".into(), Image::Rejected);
+    world.images.insert("bad".into(), Image::Unhealthy);
     world.update(web, |spec| set_image(spec, "bad")).await;
     world.pass(seconds(60)).await;
     assert_eq!(world.update_state(web), UpdateState::Paused);
@@ -152,7 +152,7 @@ async fn a_rollback_goes_by_its_own_config_and_is_not_rolled_back() {
     spec.rollback.as_mut().unwrap().set_failure_action(FailureAction::Rollback);
     let (mut world, web) = up(spec).await;
     // Both are bad now.
-    world.images.insert("v2".into(), Image::Rejected);
+    world.images.insert("v2".into(), Image::Unhealthy);
     world.images.insert("v1".into(), Image::Rejected);
     world.update(web, |spec| set_image(spec, "v2")).await;
     world.pass(seconds(200)).await;
@@ -210,7 +210,8 @@ async fn another_update_takes_over_in_the_middle() {
     world.images.insert("v2".into(), Image::NeverStarts);
     world.update(web, |spec| set_image(spec, "v2")).await;
     world.pass(seconds(60)).await;
-    assert_eq!(world.running(web).len(), 5, "the first never comes up, so no second one goes");
+    assert_eq!(world.running(web).len(), 6);
+    assert_eq!(world.wanted(web).len(), 7, "the first is never prepared, so no second one begins");
     world.update(web, |spec| set_image(spec, "v3")).await;
     world.pass(seconds(60)).await;
     assert_eq!(world.running_images(web), "v3");

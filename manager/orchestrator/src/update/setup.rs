@@ -111,7 +111,7 @@ impl<'a> UpdateSetup<'a> {
         if is_paused(self.service) || (self.dirty.is_empty() && self.resumed_from.is_none()) {
             return None;
         }
-        if !self.dirty.is_empty() {
+        if !self.dirty.is_empty() || state(self.service) == UpdateState::Updating {
             self.dirty.extend(self.unfinished.iter().map(|slot| (Cost::InProgress, *slot)));
         }
         self.dirty.sort_unstable();

@@ -43,6 +43,7 @@ pub fn of_service(tables: &Tables, service: &Service, now: SystemTime) -> Vec<St
     let name = names::service(service);
     let mut notes = of_spec(tables, service, now);
     match CanaryUpdate::of(tables, service) {
+        Ok(Some(_)) if step_message(service).is_none() => notes.push(format!("'skep service abort {name}' goes back")),
         Ok(Some(_)) => notes.push(format!("'skep service promote {name}' continues the update, and 'skep service abort {name}' goes back")),
         Ok(None) => {}
         Err(error) => notes.push(format!("the update is held, because {error}")),
@@ -167,6 +168,10 @@ fn node_name(record: &StickySlot) -> &str {
 
 /// The record of a slot whose task waits for its node.
 pub fn awaited_slot(tables: &Tables, task: &Task) -> Option<StickySlot> {
+    // The old task still runs on that node, so the new spec is the obstacle.
+    if skep_objects::successor::predecessor(task).is_some() {
+        return None;
+    }
     let service = tables.get_text::<Service>(&task.service_id).filter(|_| is_waiting(task))?;
     let record = skep_resources::sticky::get(tables, names::service(service), task.slot).ok()??;
     (pinned_node(task)?.as_str() == record.node_id).then_some(record)

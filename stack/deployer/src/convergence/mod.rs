@@ -9,7 +9,10 @@ use std::{
 };
 
 use skep_objects::{
-    cron::is_scheduled, service::is_global, task::ended_by_itself, update_phase::UpdatePhase,
+    cron::is_scheduled,
+    service::is_global,
+    task::ended_by_itself,
+    update_phase::{UpdatePhase, last_error},
 };
 use skep_proto::{
     canary::{is_holding, step_message},
@@ -148,7 +151,7 @@ pub fn assess(observed: &Observed<'_>, operation: Operation) -> Progress {
     }
     let per_node = matches!(spec.mode, Some(Mode::Global(_) | Mode::GlobalJob(_)));
     let has_no_nodes = per_node && counted.wanted == 0;
-    Progress { has_no_nodes, ..with_update_status(counted, service, spec, operation) }
+    Progress { has_no_nodes, ..with_update_status(counted, observed, service, spec, operation) }
 }
 
 /// How many tasks there should be.
@@ -195,7 +198,9 @@ fn by_slot<K: Ord>(
                 && task.desired_state() != TaskState::Remove
                 && is_current(task, service, spec)
         }));
-        moving |= there && !runs;
+        // A task that has failed during its restart delay is replaced when that is over.
+        moving |=
+            !runs && (there || tasks.iter().any(|task| task.desired_state() == TaskState::Ready));
         let is_outdated = |task: &&Task| is_wanted(task) && !is_current(task, service, spec);
         let was_refused = |task: &&Task| has_failed(task) && is_current(task, service, spec);
         kept_old +=
@@ -359,6 +364,7 @@ fn is_at_rest(observed: &Observed<'_>, service: &Service, wanted: u64) -> bool {
 /// Combines what was counted with the status of the update.
 fn with_update_status(
     counted: Progress,
+    observed: &Observed<'_>,
     service: &Service,
     spec: &ServiceSpec,
     operation: Operation,
@@ -372,7 +378,11 @@ fn with_update_status(
         (false, true) => format!("overall progress: rolling back update: {headline}"),
         (false, false) => format!("overall progress: {headline}"),
     };
-    let failed = |what: &str| Convergence::Failed(format!("{what}: {}", status.message));
+    let failed = |what: &str| {
+        let error = last_error(service, observed.tasks.iter().copied());
+        let cause = error.map(|error| format!(": {error}")).unwrap_or_default();
+        Convergence::Failed(format!("{what}: {}{cause}", status.message))
+    };
     let converged = matches!(convergence, Convergence::Converged { .. });
     let convergence = match phase {
         UpdatePhase::Failed => failed("update paused"),

@@ -4,7 +4,7 @@ use skep_proto::{
     prost_types::Timestamp,
     swarmkit::{
         ContainerSpec, GlobalJob, GlobalService, JobStatus, Meta, NodeDescription, ReplicatedJob,
-        ReplicatedService, TaskStatus, UpdateStatus, Version,
+        ReplicatedService, TaskStatus, UpdateStatus, Version, update_status::UpdateState,
     },
 };
 

@@ -3,10 +3,15 @@
 use std::{mem, sync::Arc};
 
 use skep_allocator::with_static_ports;
-use skep_objects::{service::is_job_spec, spec_change::stored_spec};
+use skep_objects::{
+    labels::PREPARE_FIRST,
+    service::{is_global, is_job, is_job_spec},
+    settings::ServiceSettings,
+    spec_change::stored_spec,
+};
 use skep_orchestrator::{
     canary::{self, BeginError},
-    record_new_spec,
+    has_matching_node, record_new_spec,
     revisions::with_author,
 };
 use skep_proto::{
@@ -89,7 +94,10 @@ pub fn next_service(
     };
     service.spec = service.spec.map(|asked| stored_spec(&current, &asked, change));
     let canary = match change {
-        SpecChange::Update => canary::begin(tables, old, &mut service, version, now)?,
+        SpecChange::Update => {
+            check_keeps_a_node(tables, old, &service)?;
+            canary::begin(tables, old, &mut service, version, now)?
+        }
         SpecChange::Revert | SpecChange::Rollback => None,
     };
     super::jobs::set_status(tables, Some(old), &mut service, now)?;
@@ -125,6 +133,23 @@ impl From<BeginError> for ControlError {
             BeginError::Unreadable(error) => error.into(),
         }
     }
+}
+
+/// A global service has no new task that could fail first, so a mistyped constraint would stop all
+/// of its tasks.
+fn check_keeps_a_node(tables: &Tables, old: &Service, new: &Service) -> Result<(), ControlError> {
+    if is_global(new)
+        && !is_job(new)
+        && ServiceSettings::of_service(new).prepares_first()
+        && !has_matching_node(tables, new)
+        && has_matching_node(tables, old)
+    {
+        return Err(ControlError::argument(format!(
+            "no node meets the new constraints, so all tasks would stop; correct them, or set the \
+             label {PREPARE_FIRST}=false to stop the service"
+        )));
+    }
+    Ok(())
 }
 
 /// What the control loops cannot follow, since they see only the present spec.

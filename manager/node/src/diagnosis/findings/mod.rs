@@ -67,6 +67,7 @@ const CHECKS: &[Check] = &[
     networks::addresses,
     services::replicas,
     rollouts::paused_updates,
+    rollouts::blocked_updates,
     rollouts::failing_tasks,
     workloads::sticky_slots,
     workloads::canaries,

@@ -8,6 +8,7 @@ use std::{
 use skep_diagnosis::{Finding, Severity, finding::command};
 use skep_objects::{
     names,
+    successor::REPLACES_LABEL,
     task::{created_at, ended_by_itself, has_failed, is_alive, state},
     update_phase::UpdatePhase,
 };
@@ -44,6 +45,37 @@ pub fn paused_updates(facts: &Facts<'_>) -> Vec<Finding> {
     };
     let services = facts.tables.iter().flat_map(|tables| tables.all::<Service>());
     services.filter_map(finding).take(LISTED_MAX).collect()
+}
+
+/// Updates that are not paused, but whose old tasks keep running because the new ones cannot start.
+pub fn blocked_updates(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(tables) = facts.tables else { return Vec::new() };
+    let finding = |service: &Arc<Service>| {
+        let phase = UpdatePhase::of(service);
+        if phase == UpdatePhase::None || phase.has_failed() {
+            return None;
+        }
+        let mut tasks = tables.find::<Task>(By::Service(service.id.parse().ok()?));
+        let error = tasks.find_map(|task| {
+            let old =
+                tables.get_text::<Task>(task.annotations.as_ref()?.labels.get(REPLACES_LABEL)?)?;
+            let error = &task.status.as_ref()?.err;
+            (is_alive(old) && task.spec_version == service.spec_version && !error.is_empty())
+                .then_some(error)
+        })?;
+        let name = names::service(service);
+        let what = format!(
+            "service {name}: old tasks keep running, because a new one cannot start: {error}"
+        );
+        let advice = "Find out why, then update it again or roll it back:";
+        let finding = Finding::new("service-update", Severity::Warning, what, advice);
+        Some(
+            finding
+                .commands([command(["skep", "service", "explain", name])])
+                .objects([&service.id]),
+        )
+    };
+    tables.all::<Service>().filter_map(finding).take(LISTED_MAX).collect()
 }
 
 /// Services and jobs whose tasks fail again and again.

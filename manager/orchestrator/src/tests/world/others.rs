@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use skep_objects::task::is_wanted;
+use skep_objects::{successor::predecessor, task::is_wanted};
 use skep_proto::{
     ids::{NodeId, TaskId},
     moves::TaskMove,
@@ -20,6 +20,8 @@ use crate::unix_micros::UnixMicros;
 pub enum Image {
     /// Is refused by the worker.
     Rejected,
+    /// Is prepared, and fails to start.
+    Unhealthy,
     /// Runs that long and ends in that state.
     Ends(Duration, TaskState),
     /// Stays in PREPARING.
@@ -31,6 +33,8 @@ impl World {
     pub(super) async fn move_cluster(&mut self) -> bool {
         let view = self.store.view();
         let now = UnixMicros::from(self.clock.now());
+        // As in the scheduler, a task that has a successor does not count for spreading.
+        let replaced: Vec<TaskId> = view.all::<Task>().filter_map(|t| predecessor(t)).collect();
         let mut load: BTreeMap<String, usize> = view
             .all::<Node>()
             .filter(|n| takes_tasks(n))
@@ -38,7 +42,7 @@ impl World {
                 (
                     n.id.clone(),
                     view.find::<Task>(By::Node(n.id.parse().unwrap()))
-                        .filter(|t| is_wanted(t))
+                        .filter(|t| is_wanted(t) && !replaced.contains(&t.id.parse().unwrap()))
                         .count(),
                 )
             })
@@ -138,6 +142,7 @@ impl World {
             },
             TaskState::Ready if task.desired_state <= TaskState::Ready as i32 => None,
             TaskState::Ready => Some(TaskState::Starting),
+            TaskState::Starting if behaviour == Some(Image::Unhealthy) => Some(TaskState::Failed),
             TaskState::Starting => {
                 if let Some(Image::Ends(after, state)) = behaviour {
                     self.endings.insert(*id, (now.after(after), state));

@@ -9,7 +9,7 @@ use skep_control::control::service_status;
 use skep_objects::{
     cron::is_scheduled,
     task::{created_at, is_wanted},
-    update_phase::UpdatePhase,
+    update_phase::{UpdatePhase, last_error},
 };
 use skep_orchestrator::{
     NoRestartReason, empty_slot_reason, is_current_run,
@@ -116,7 +116,14 @@ pub fn notes(tables: &Tables, service: &Service) -> Vec<String> {
             notes.push(format!("{missing} tasks are not created yet"));
         }
     }
-    notes.extend(update(service));
+    let phase = UpdatePhase::of(service);
+    let tasks = tables.find::<Task>(By::Service(id)).map(|task| &**task);
+    match (update(service), last_error(service, tasks).filter(|_| phase.has_failed())) {
+        (Some(update), Some(error)) => {
+            notes.insert(0, format!("a new task failed: {error}; {update}"))
+        }
+        (update, _) => notes.extend(update),
+    }
     notes
 }
 

@@ -155,7 +155,7 @@ async fn no_data_holds_and_a_result_out_of_range_aborts() {
         let world = holding(GATED).await;
         for (values, why) in [(vec![], "empty"), (vec![0.0, f64::NAN], "NaN")] {
             *world.metric.lock() = values;
-            pass(1200).await;
+            pass(200).await;
             assert!(
                 promote(&world)
                     .await
@@ -165,7 +165,7 @@ async fn no_data_holds_and_a_result_out_of_range_aborts() {
             assert_eq!(world.running_images("web"), "a a a b");
         }
         *world.metric.lock() = vec![0.0, result];
-        pass(60).await;
+        pass(90).await;
         assert_eq!(world.running_images("web"), images);
     }
 }
@@ -189,7 +189,8 @@ async fn the_deadline_ends_an_update_that_cannot_be_placed() {
             })
             .await;
         pass(590).await;
-        assert_eq!(world.running_images("web"), "a");
+        assert_eq!(world.running_images("web"), "a a");
+        assert!(!world.message("web").contains("no progress"));
         pass(17).await;
         assert!(
             world.message("web").contains("no progress for 10m0s: no suitable node"),
@@ -328,7 +329,7 @@ async fn a_promotion_needs_the_whole_time_without_a_bad_or_missing_result() {
 async fn a_step_without_data_fails_at_the_deadline_unless_the_operator_promotes_it() {
     let world = holding(&[GATED, &["skep.progress-deadline=1m"]].concat()).await;
     pass(100).await;
-    let expected = "update paused due to no progress for 1m: the query has no data";
+    let expected = "update paused due to no progress for 1m0s: the query has no data";
     assert!(world.message("web").starts_with(expected), "{}", world.message("web"));
 
     let world = holding(&[&GATED[..1], &GATED[2..], &["skep.progress-deadline=1m"]].concat()).await;

@@ -159,9 +159,8 @@ async fn a_job_that_loses_its_schedule_by_mistake_does_not_run() {
     world.succeed(&shop([job("skep.cron=@daily"), cronjob("swarm.cronjob.enable=true")])).await;
     world.succeed(&shop([job("skep.cron=@daily"), cronjob("swarm.cronjob.enable=false")])).await;
     let error = world
-        .deploy(&shop([job("skep.corn=@daily"), cronjob("swarm.cronjob.enable=false")]))
-        .await
-        .error;
+        .refusal(&shop([job("skep.corn=@daily"), cronjob("swarm.cronjob.enable=false")]))
+        .await;
     assert!(error.contains("removes the schedule"), "{error}");
     assert_eq!((world.starts("job"), world.starts("other")), (0, 0));
     world

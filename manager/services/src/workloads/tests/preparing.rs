@@ -72,3 +72,36 @@ async fn the_explanation_of_a_crash_loop_begins_with_the_error() {
     let expected = "reason: \"the last task failed: exit status 1; next attempt in 2";
     assert!(explained.contains(expected), "{explained}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_global_service_loses_all_its_nodes_only_on_purpose() {
+    let world = World::new().await;
+    let web = |labels| labelled("web", "a", 1, labels).global();
+    world.succeed(&shop([web(&[])])).await;
+    let refusal = world.refusal(&shop([web(&[]).constraint("node.role==manger")])).await;
+    assert!(refusal.contains("all tasks would stop"), "{refusal}");
+    world.succeed(&shop([web(&["skep.prepare-first=false"]).constraint("node.id==none")])).await;
+    pass(10).await;
+    assert_eq!(world.running("web"), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn scaling_down_after_a_failed_update_keeps_the_tasks_that_run() {
+    let world = World::new().await;
+    world.create("web", labelled("web", "a", 2, &[])).await;
+    world.hotfix("web", MISSING).await;
+    for replicas in [4, 2] {
+        world.change("web", |spec| scale(spec, replicas)).await;
+    }
+    assert_eq!(world.running_images("web"), "a a");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sticky_service_with_a_wrong_constraint_is_not_told_to_leave_its_data() {
+    let world = World::new().await;
+    let db = || labelled("db", "a", 1, &["skep.sticky=true"]);
+    world.create("db", db()).await;
+    world.change("db", |spec| *spec = db().constraint("node.id==typo").0.spec.unwrap()).await;
+    let explained = world.explained("db");
+    assert!(explained.contains("rollback db") && !explained.contains("release"), "{explained}");
+}

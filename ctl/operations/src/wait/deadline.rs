@@ -76,11 +76,11 @@ mod tests {
     fn a_wait_ends_with_its_cause_unless_a_job_runs() {
         let plain = ServiceSpec::default;
         assert_eq!(end(plain(), 0, 3).unwrap(), "2: its tasks keep failing: error");
-        assert_eq!(end(plain(), 0, 0).unwrap(), "11: no progress for 10m: error");
+        assert_eq!(end(plain(), 0, 0).unwrap(), "11: no progress for 10m0s: error");
         let delay = Duration::from_secs(1800).try_into().ok();
         let update = Some(UpdateConfig { delay, ..UpdateConfig::default() });
         let delayed = ServiceSpec { update, ..plain() };
-        assert_eq!(end(delayed, 1, 0).unwrap(), "41: no progress for 10m: error");
+        assert_eq!(end(delayed, 1, 0).unwrap(), "41: no progress for 10m0s: error");
         let job = ServiceSpec { mode: Some(Mode::ReplicatedJob(Default::default())), ..plain() };
         assert_eq!(end(job, 1, 0), None);
     }

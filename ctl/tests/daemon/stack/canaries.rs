@@ -54,7 +54,8 @@ fn wrong_values_are_refused_with_the_right_form() {
         ("--canary 1 --canary-query up", "its limit in skep.canary.max"),
         ("--mode replicated-job --replicas 0 --cron @daily", "a job with 0 replicas runs nothing"),
         ("--cron @daily", "use the mode replicated-job"),
-        ("--mode replicated-job --cron '0 25 * * *'", "such as '0 3 * * *'"),
+        ("--mode replicated-job --cron '0 25 * * *'", "write 0 to 23"),
+        ("--mode replicated-job --cron '0 3'", "such as '0 3 * * *'"),
         ("--mode replicated-job --cron @daily --cron-time-zone Berlin", "such as Europe/Berlin"),
     ] {
         let refused = daemon.run(&format!("skep service create --detach {options} app:1"));

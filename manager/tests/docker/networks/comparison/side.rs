@@ -316,9 +316,14 @@ impl<'a> Side<'a> {
     pub async fn session(&self) -> SessionMessage {
         let identity = identity_of(self.worker);
         let dial = connect::Dial::new(identity.client_config(), PeerName::Manager);
-        let mut dispatcher = DispatcherClient::new(dial.connect(&self.manager).await.unwrap());
-        let opened = dispatcher.session(SessionRequest::default()).await.unwrap();
-        opened.into_inner().message().await.unwrap().expect("it begins with a message")
+        let dispatcher = DispatcherClient::new(dial.connect(&self.manager).await.unwrap());
+        // The engine's next session can replace this one before its first message.
+        self.wait("the first message of a session", async |_| {
+            let opened = dispatcher.clone().session(SessionRequest::default()).await;
+            let first = opened.map_err(|status| status.to_string())?.into_inner().message().await;
+            Ok(first.map_err(|status| status.to_string())?.expect("it begins with a message"))
+        })
+        .await
     }
 
     /// Repeats `probe` until it succeeds.

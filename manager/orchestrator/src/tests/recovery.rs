@@ -99,7 +99,7 @@ async fn a_rollback_to_a_spec_that_fails_too_is_paused() {
 
 #[tokio::test]
 async fn a_rollback_of_a_label_does_not_run_an_ended_task_again() {
-    for (mut spec, end) in specs().into_iter().zip([TaskState::Complete, TaskState::Failed]) {
+    for (mut spec, end) in specs().zip([TaskState::Complete, TaskState::Failed]) {
         let restart = spec.task.as_mut().unwrap().restart.as_mut().unwrap();
         restart.set_condition(RestartCondition::None);
         let mut world = World::of(3).await;

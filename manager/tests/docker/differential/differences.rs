@@ -10,6 +10,8 @@ const EMPTY_SLOTS: &str = "a rollback refills empty slots without watching them"
 const OLD_TASK_STOPS: &str = "a stop-first update stops the old task at once";
 const NOT_REPLACED: &str = "the restart policy also applies to the tasks of a drained node";
 const BAD_PREVIOUS: &str = "any change makes the spec of a failed update the previous one";
+const LOST_STATUS: &str =
+    "a start-first update of a global service sometimes ends without a status";
 const OTHER_SLOTS: &str = "an update starts with any slot";
 
 /// The two services after a step.
@@ -56,6 +58,14 @@ pub fn explain(now: &Both, cause: Option<&Cause>) -> Result<Option<&'static str>
         NOT_REPLACED
     } else if skep.outdated > stock.outdated {
         OLD_TASK_STOPS
+    } else if *skep == (Seen { state: skep.state, ..stock.clone() })
+        && matches!(
+            (skep.state, stock.state),
+            (UpdateState::Completed, UpdateState::Unknown)
+                | (UpdateState::RollbackCompleted, UpdateState::Completed)
+        )
+    {
+        LOST_STATUS
     } else if before.skep != before.stock
         || !before.skep.has_good_image() && matches!(step, Step::Drain(_) | Step::Scale(_))
     {
@@ -68,7 +78,15 @@ pub fn explain(now: &Both, cause: Option<&Cause>) -> Result<Option<&'static str>
 #[test]
 fn each_difference_is_documented() {
     let page = include_str!("../../../../docs/swarmkit.md");
-    for row in [NEVER_ENDS, BAD_PREVIOUS, EMPTY_SLOTS, OLD_TASK_STOPS, NOT_REPLACED, OTHER_SLOTS] {
+    for row in [
+        NEVER_ENDS,
+        LOST_STATUS,
+        BAD_PREVIOUS,
+        EMPTY_SLOTS,
+        OLD_TASK_STOPS,
+        NOT_REPLACED,
+        OTHER_SLOTS,
+    ] {
         assert!(page.contains(&format!("\n| {row}")), "{row}");
     }
 }

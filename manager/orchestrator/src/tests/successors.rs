@@ -16,6 +16,7 @@ use super::{
     recovery::roll_back,
     world::{Image, World, replicated, seconds, set_image, set_label, wire_seconds, with_mode},
 };
+use crate::restart_count::Restarts;
 
 /// A replicated and a global service with each restart policy.
 fn specs() -> impl Iterator<Item = ServiceSpec> {
@@ -117,7 +118,11 @@ async fn attempts_follow_the_restart_policy() {
         scene.release("missing").await;
         scene.world.change_leader();
         scene.world.settle().await;
-        let attempts = scene.world.tasks(scene.web).len() - 1;
+        // Limited attempts also limit the history, so their count comes from the last task.
+        let tasks = scene.world.tasks(scene.web);
+        let restarts =
+            tasks.iter().filter_map(|task| Restarts::told_by(task)).map(|all| all.count()).max();
+        let attempts = restarts.map_or(tasks.len() as u64 - 1, |restarts| restarts + 1);
         assert!(expected.contains(&attempts), "{attempts}, not {expected:?}");
     }
 }

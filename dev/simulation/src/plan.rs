@@ -8,7 +8,8 @@ use crate::{faults::FaultKind, operator::Operation};
 
 /// The seeds that are a multiple of this test the autoscaler.
 const AUTOSCALED_EVERY: u64 = 50;
-/// The other multiples of this have faults. The rest have rollouts, which take a seventh of the time.
+/// The other multiples of this have faults. The rest have rollouts, which take a seventh of the
+/// time.
 const FAULTS_EVERY: u64 = 4;
 
 /// What a history is about.

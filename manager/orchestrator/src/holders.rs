@@ -40,7 +40,8 @@ pub(super) fn awaits_rollback(service: &Service, tasks: &[&Arc<Task>]) -> bool {
         && last_task(tasks).is_some_and(|last| is_rolled_back(service, last, tasks))
 }
 
-/// The last task of a slot that has used up its attempts, and gets new ones with the same containers.
+/// The last task of a slot that has used up its attempts, and gets new ones with the same
+/// containers.
 pub(super) fn retried_task<'a>(
     service: &Service,
     tasks: &[&'a Arc<Task>],

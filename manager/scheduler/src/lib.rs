@@ -2,7 +2,8 @@
 //!
 //! `state` follows the store and tracks free resources, `place` decides, and `decision` writes. The
 //! rules for a single node are in `filter`, the choice among nodes in `spread`, and the room that
-//! an update's new task shares with the old one in `sharing`. Decisions are pure; only [`run`] uses the store.
+//! an update's new task shares with the old one in `sharing`. Decisions are pure; only [`run`] uses
+//! the store.
 //!
 //! A decision updates the state at once, so the next pass does not wait for the write of the last
 //! one. The transaction checks again that the task is pending and the node unchanged.

@@ -97,7 +97,8 @@ fn registry(image: &str) -> &str {
     ImageReference::parse(image).map_or(DOCKER_HUB_LOGIN, |image| image.login())
 }
 
-/// A helper comes first, as in Docker's CLI: the file may have a password from before it was set up.
+/// A helper comes first, as in Docker's CLI: the file may have a password from before it was set
+/// up.
 fn auth(config: &Value, registry: &str) -> Auth {
     let helper = config["credHelpers"].get(registry).or(config.get("credsStore"));
     let Some(helper) = helper.and_then(Value::as_str).filter(|helper| !helper.is_empty()) else {

@@ -111,8 +111,8 @@ test('a service is judged by its tasks', () => {
     [[task(1, 512), task(2, 320)], null, 'busy starting'],
     [[task(1, 512), task(2, 64, 'no suitable node')], null, 'busy starting'],
     [[task(1, 512), task(2, 64, 'no suitable node', long)], null, 'bad tasks wait for a node'],
-    [[task(1, 512), task(2, 512)], { state: 'updating', message: '' }, 'busy updating'],
-    [[task(1, 512), task(2, 512)], { state: 'paused', message: '' }, 'bad update paused'],
+    [[task(1, 512), task(2, 512)], { phase: 'updating', message: '' }, 'busy updating'],
+    [[task(1, 512), task(2, 512)], { phase: 'update paused', message: '' }, 'bad update paused'],
   ])) {
     fill({
       service: { s1: { ...SERVICE, name: 'web', update } },

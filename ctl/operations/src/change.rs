@@ -6,10 +6,14 @@ use skep_ctl_base::{
     resolve::resolve,
 };
 use skep_objects::update_phase::UpdatePhase;
-use skep_proto::swarmkit::{
-    Service, ServiceSpec, UpdateServiceRequest, service_spec::Mode,
-    update_service_request::Rollback,
+use skep_proto::{
+    skep::PlanRequest,
+    swarmkit::{
+        Service, ServiceSpec, UpdateServiceRequest, service_spec::Mode,
+        update_service_request::Rollback,
+    },
 };
+use tonic::Code;
 
 /// Maximum number of attempts of an update. The managers' own updates of a service conflict too.
 const UPDATE_ATTEMPTS_MAX: usize = 20;
@@ -17,7 +21,7 @@ const UPDATE_ATTEMPTS_MAX: usize = 20;
 /// Changes the spec of the service that `given` names with `edit`, which may run several times. A
 /// spec that stays as it is, is not sent: it would take the place of the previous one, and an
 /// update would be lost that could be rolled back. A job is sent anyway, since each update is a new
-/// run of it, and so is a service whose update has failed, which resumes that.
+/// run of it, and so is a service whose failed update can be resumed.
 pub async fn change(
     connection: &Connection,
     given: &str,
@@ -37,7 +41,7 @@ pub async fn change(
         let is_job = matches!(spec.mode, Some(Mode::ReplicatedJob(_) | Mode::GlobalJob(_)));
         if service.spec.as_ref() == Some(&spec)
             && !is_job
-            && UpdatePhase::of(&service) != UpdatePhase::Failed
+            && !can_resume(connection, given, &service).await?
         {
             return Ok(service);
         }
@@ -46,6 +50,28 @@ pub async fn change(
         }
     }
     Err(contended(given))
+}
+
+/// Whether the unchanged spec would resume a failed update. A stock or older leader would make it
+/// the previous spec, so that no rollback could restore the service.
+async fn can_resume(
+    connection: &Connection,
+    given: &str,
+    service: &Service,
+) -> Result<bool, Failure> {
+    if UpdatePhase::of(service) != UpdatePhase::Failed {
+        return Ok(false);
+    }
+    let request = connection.request(PlanRequest {
+        service_id: service.id.clone(),
+        spec: service.spec.clone(),
+        ..Default::default()
+    });
+    match connection.scheduling().plan(request).await {
+        Ok(plan) => Ok(plan.get_ref().keeps_previous_spec),
+        Err(status) if status.code() == Code::Unimplemented => Ok(false),
+        Err(status) => Err(Failure::call(format!("update service {given}"))(status)),
+    }
 }
 
 /// Goes back to the service's previous spec.

@@ -156,6 +156,7 @@ fn a_dry_run_shows_where_tasks_would_run() {
         waiting: 1,
         placement: Some(placement()),
         notes: vec!["one task at a time".into()],
+        keeps_previous_spec: false,
     });
     assert_eq!(
         daemon.skep(&["service", "update", "--dry-run", "--replicas", "3", "web"]),

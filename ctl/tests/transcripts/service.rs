@@ -1,10 +1,10 @@
 //! Transcripts of `skep service`.
 
-use skep_proto::interned::Interned;
 use skep_proto::swarmkit::{
     ContainerSpec, Mount, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus, UpdateStatus, mount,
     port_config::PublishMode, service_spec::Mode, task_spec::Runtime, update_status::UpdateState,
 };
+use skep_proto::{interned::Interned, skep::PlanResponse};
 use tonic::Status;
 
 use crate::support::{FakeDaemon, World, worker};
@@ -331,6 +331,20 @@ fn an_update_that_changes_nothing_is_not_sent() {
     assert!(daemon.world().services[0].previous_spec.is_none());
     assert_eq!(update(&daemon, &["--detach", "--force"]), "web\n");
     assert_eq!(task_spec(&daemon).force_update, 1);
+}
+
+#[test]
+fn a_failed_update_is_resumed_only_if_the_leader_keeps_the_previous_spec() {
+    let daemon = daemon();
+    create(&daemon, &["--detach", "nginx"]);
+    daemon.world().services[0].update_status.get_or_insert_default().set_state(UpdateState::Paused);
+    let plan =
+        |keeps_previous_spec| Some(PlanResponse { keeps_previous_spec, ..Default::default() });
+    for (answer, is_sent) in [(None, false), (plan(false), false), (plan(true), true)] {
+        daemon.world().plan = answer;
+        update(&daemon, &["--detach", "--image", "nginx"]);
+        assert_eq!(daemon.world().services[0].previous_spec.is_some(), is_sent);
+    }
 }
 
 #[test]

@@ -110,6 +110,10 @@ impl Faults {
         self.active.iter_mut().for_each(|fault| fault.until = world.now());
     }
 
+    pub fn stall(&mut self, host: HostId, until: Duration) {
+        self.active.push(Fault { kind: FaultKind::Stall, host, effect: Effect::Stall, until });
+    }
+
     pub fn step(&mut self, world: &mut World) {
         for host in 0..world.daemons().count() {
             let machine = &world.machines[host];

@@ -14,7 +14,7 @@ use skep_proto::{
     swarmkit::ServiceSpec,
 };
 use tokio::time::{Instant, sleep};
-use tonic::Code;
+use tonic::{Code, Status};
 
 use super::{Context, error::ApiError, parameters::Parameters};
 
@@ -35,8 +35,8 @@ enum State {
     AskedForInfo,
     Deploying {
         stack: String,
-        /// Whether a deployment is stuck or holds, and must end with the first write.
-        must_cancel: bool,
+        /// The number of a deployment that is stuck or holds, and must end with the first write.
+        replaced: Option<u64>,
     },
 }
 
@@ -63,8 +63,8 @@ impl StackDeploy {
             return Ok(());
         }
         if let Some(stack) = parameters.any_filters()?.labels("label").remove(labels::STACK) {
-            let must_cancel = wait_for_turn(context, &stack).await?;
-            *self.0.lock() = State::Deploying { stack, must_cancel };
+            let replaced = wait_for_turn(context, &stack).await?;
+            *self.0.lock() = State::Deploying { stack, replaced };
         }
         Ok(())
     }
@@ -77,25 +77,42 @@ impl StackDeploy {
 
     /// Ends the deployment that the command replaces. A command that is refused ends none.
     pub(super) async fn after_write(&self, context: &Context) -> Result<(), ApiError> {
-        let cancelled = match &mut *self.0.lock() {
-            State::Deploying { stack, must_cancel } => {
-                std::mem::take(must_cancel).then(|| stack.clone())
+        let replaced = match &mut *self.0.lock() {
+            State::Deploying { stack, replaced } => {
+                replaced.take().map(|number| (stack.clone(), number))
             }
             State::Other | State::AskedForInfo => None,
         };
-        if let Some(stack) = cancelled {
-            context
-                .backend
-                .deployments()
-                .cancel_deployments(CancelDeploymentsRequest { stack })
-                .await?;
-        }
-        Ok(())
+        let Some((stack, number)) = replaced else { return Ok(()) };
+        cancel_if_newest(context, &stack, number).await.map_err(|status| {
+            ApiError::unavailable(format!(
+                "this change was made, but deployment {number} of stack {} could not be ended: {}; \
+                 deploy again",
+                bare(&stack),
+                status.message()
+            ))
+        })
     }
 }
 
-/// Returns whether a deployment is left that can be replaced.
-async fn wait_for_turn(context: &Context, stack: &str) -> Result<bool, ApiError> {
+/// A newer deployment replaces this one by itself, and must not end with it.
+async fn cancel_if_newest(context: &Context, stack: &str, number: u64) -> Result<(), Status> {
+    let mut deployments = context.backend.deployments();
+    let request = WaitDeploymentRequest { stack: stack.to_owned(), number: 0, version: 0 };
+    let newest = match deployments.wait_deployment(request).await {
+        Err(status) if status.code() == Code::NotFound => None,
+        answer => answer?.into_inner().deployment,
+    };
+    if newest.is_some_and(|newest| newest.number == number) {
+        deployments
+            .cancel_deployments(CancelDeploymentsRequest { stack: stack.to_owned() })
+            .await?;
+    }
+    Ok(())
+}
+
+/// Returns the number of a deployment that is left and can be replaced.
+async fn wait_for_turn(context: &Context, stack: &str) -> Result<Option<u64>, ApiError> {
     let started = Instant::now();
     let (mut version, mut answered_at) = (0, started);
     loop {
@@ -104,7 +121,7 @@ async fn wait_for_turn(context: &Context, stack: &str) -> Result<bool, ApiError>
             Ok(running) => running.into_inner(),
             Err(status) => match status.code() {
                 // None runs, the leader runs none, or the client cannot change the stack anyway.
-                Code::NotFound | Code::Unimplemented | Code::PermissionDenied => return Ok(false),
+                Code::NotFound | Code::Unimplemented | Code::PermissionDenied => return Ok(None),
                 _ if answered_at.elapsed() >= LEADER_TIMEOUT => return Err(status.into()),
                 _ => {
                     sleep(RETRY_DELAY).await;
@@ -113,7 +130,7 @@ async fn wait_for_turn(context: &Context, stack: &str) -> Result<bool, ApiError>
             },
         };
         if running.is_replaceable {
-            return Ok(true);
+            return Ok(running.deployment.map(|deployment| deployment.number));
         }
         (version, answered_at) = (running.version, Instant::now());
         if started.elapsed() >= TURN_TIMEOUT {

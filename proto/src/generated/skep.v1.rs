@@ -3895,6 +3895,9 @@ pub struct PlanResponse {
     /// What is worth knowing about the plan, a sentence each.
     #[prost(string, repeated, tag = "8")]
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether a rollback would still lead to the spec that it leads to now.
+    #[prost(bool, tag = "9")]
+    pub keeps_previous_spec: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PlannedTask {

@@ -31,6 +31,8 @@ const QUIET_TIME: Duration = Duration::from_millis(2500);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The mean time from a command to the next one or to a kill, if one of these interrupts it.
 const INTERRUPTION_DELAY: Duration = Duration::from_millis(1200);
+/// Longer than a worker may be silent.
+const STALL_TIME: Duration = Duration::from_secs(20);
 
 pub fn run(simulation: &mut Simulation, mut rng: StdRng) -> Result<(), Violation> {
     let features = Features::random(&mut rng);
@@ -55,6 +57,9 @@ pub fn run(simulation: &mut Simulation, mut rng: StdRng) -> Result<(), Violation
         if now.is_healthy() {
             episode = Episode::new(features, now);
         }
+    }
+    if rng.random_bool(0.3) && Observed::of(&simulation.world).is_healthy() {
+        simulation.stall_leader()?;
     }
     Ok(())
 }
@@ -144,6 +149,21 @@ impl Simulation {
             self.world.start(host);
         }
         self.wait_for_sessions()
+    }
+
+    /// The workers cannot be heard meanwhile, and must keep their tasks.
+    fn stall_leader(&mut self) -> Result<(), Violation> {
+        let leader = self.world.leader().ok_or_else(|| violation!("there is no leader"))?.host.id;
+        timeline::record("fault", "the leader stalls");
+        let before = Observed::of(&self.world);
+        self.faults.stall(leader, self.world.now() + STALL_TIME);
+        self.run_for(STALL_TIME)?;
+        self.wait_for_sessions()?;
+        let now = self.settle()?;
+        if now.serving != before.serving {
+            return Err(violation!("liveness: a stall of the leader has replaced tasks: {now}"));
+        }
+        Ok(())
     }
 
     fn cut_power(&mut self) -> Result<(), Violation> {

@@ -92,6 +92,9 @@ pub fn plan(tables: &Tables, service: &Service, now: SystemTime) -> PlanResponse
             without_tasks(&mut state, old, now, |state| explanation(state, &step.new.as_ref()?.1))
         }),
         notes: notes(&state, service, waiting.len(), never_starts),
+        keeps_previous_spec: tables
+            .get_text::<Service>(&service.id)
+            .is_some_and(|stored| stored.previous_spec == service.previous_spec),
         tasks: Vec::new(),
     };
     response.notes.extend(workloads::notes::of_plan(tables, service, response.replaced, now));

@@ -183,7 +183,9 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Info(info) => info.run(&target()?, timeout).await,
         Command::Version(version) => version.run(&target()?, timeout).await,
         Command::DockerContext(command) => docker_context::run(command, target()?.socket()?),
-        Command::Takeover(command) => takeover::run(command, target()?.socket()?, timeout).await,
+        Command::Takeover(command) => {
+            takeover::run(command, target()?.socket_of_root()?, timeout).await
+        }
         command => {
             let target = target()?;
             // Any manager of a remote swarm could be the one that answers.

@@ -45,10 +45,11 @@ redacted! {
     skep::GetKeysResponse { ; worker_join_token, manager_join_token, unlock_key }
     skep::RestoreBackupRequest { options; content }
     skep::UserAuthority { certificate, hosts; key }
+    skep::GetDeviceCodeResponse { url; device_code, user_code }
     skep::IdentityProvider { name, issuer, client_id; client_secret }
     skep::CreateTokenResponse { credential; token }
     skep::CreateCertificateResponse { certificate, credential; key }
-    skep::SignInRequest { provider, redirect_uri; id_token, code, code_verifier }
+    skep::SignInRequest { provider, redirect_uri; id_token, code, code_verifier, device_code }
     skep::SignInResponse { name; token }
     skep::ExecOptions { user, working_dir, tty, privileged; command, env }
 }

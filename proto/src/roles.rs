@@ -1,8 +1,8 @@
-//! The roles of users, and the permissions that each has.
+//! The roles of users, the permissions that each has, and the states of a sign-in.
 
 use std::{fmt, str::FromStr};
 
-use crate::skep::{Grant, Role};
+use crate::skep::{GetIdentityResponse, Grant, Role, SignInRequest};
 
 /// What a call needs. A role that has one also has those before it, except for `Exec`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -126,4 +126,18 @@ impl fmt::Display for Grant {
             stack => write!(f, "{} of {stack}", self.role()),
         }
     }
+}
+
+impl GetIdentityResponse {
+    /// Whether the user has the permission on the objects of a stack, or on those of none.
+    pub fn may(&self, permission: Permission, stack: Option<&str>) -> bool {
+        self.grants.iter().any(|grant| grant.gives(permission, stack))
+    }
+}
+
+impl SignInRequest {
+    /// The error for a device code with which nobody has signed in yet.
+    pub const PENDING: &str = "authorization_pending";
+    /// The same, if the client asks too often.
+    pub const SLOW_DOWN: &str = "slow_down";
 }

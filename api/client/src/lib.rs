@@ -15,4 +15,5 @@ pub mod events;
 pub mod identity;
 pub mod log_stream;
 pub mod machines;
+pub mod query;
 pub mod sign_in;

@@ -1,9 +1,10 @@
 //! A client's part of a sign-in with a browser. The manager talks to the provider.
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
-use percent_encoding::percent_decode_str;
 use skep_ca::users::credential_digest;
-use skep_proto::skep::{GetSignInUrlRequest, SignInRequest};
+use skep_proto::skep::{GetDeviceCodeRequest, GetSignInUrlRequest, SignInRequest};
+
+use crate::query::parameter;
 
 /// Why the query with which a browser has returned cannot complete a sign-in.
 #[derive(Debug, thiserror::Error)]
@@ -62,12 +63,29 @@ impl Attempt {
         };
         Ok(SignInRequest {
             id_token: String::new(),
+            device_code: String::new(),
             provider: self.provider.clone(),
             code,
             code_verifier: self.derived("verifier"),
             redirect_uri: self.redirect_uri.clone(),
             nonce: self.derived("nonce"),
         })
+    }
+
+    /// Asks for a code that the person enters on another device.
+    pub fn device_code_request(&self) -> GetDeviceCodeRequest {
+        let GetSignInUrlRequest { provider, code_challenge, .. } = self.url_request();
+        GetDeviceCodeRequest { provider, code_challenge }
+    }
+
+    /// The request that completes the sign-in once the person has entered that code.
+    pub fn device_sign_in_request(&self, device_code: String) -> SignInRequest {
+        SignInRequest {
+            provider: self.provider.clone(),
+            device_code,
+            code_verifier: self.derived("verifier"),
+            ..Default::default()
+        }
     }
 
     fn derived(&self, purpose: &str) -> String {
@@ -77,12 +95,4 @@ impl Attempt {
 
 fn hashed(text: &str) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(credential_digest(text.as_bytes()))
-}
-
-fn parameter(query: &str, name: &str) -> Option<String> {
-    let value = query
-        .trim_start_matches('?')
-        .split('&')
-        .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))?;
-    Some(percent_decode_str(&value.replace('+', " ")).decode_utf8_lossy().into_owned())
 }

@@ -47,7 +47,8 @@ pub fn capture<T>(command: impl FnOnce() -> T) -> (T, Captured) {
     (result, CAPTURED.take().unwrap_or_default())
 }
 
-fn is_captured() -> bool {
+/// Whether the command runs in a server, for one of its clients.
+pub fn is_captured() -> bool {
     CAPTURED.with_borrow(Option::is_some)
 }
 

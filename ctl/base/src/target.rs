@@ -7,7 +7,6 @@ use std::{
 };
 
 use clap::{ArgMatches, parser::ValueSource};
-use skep_ca::users::TOKEN_PREFIX;
 use skep_client::channel::OnBehalfOf;
 use zeroize::Zeroizing;
 
@@ -15,7 +14,7 @@ use crate::{
     connect::Connection,
     errors::Failure,
     remote::{
-        Credential, Remote,
+        self, Credential, JOIN_TOKEN_PREFIX, Remote,
         contexts::{Contexts, LOCAL},
     },
 };
@@ -51,10 +50,22 @@ pub enum Target {
 
 /// The value of the token's variable, unless it is empty.
 pub(crate) fn token_variable() -> Option<Zeroizing<String>> {
-    let text = Zeroizing::new(env::var(TOKEN_VARIABLE).ok()?);
+    let text = Zeroizing::new(env::var_os(TOKEN_VARIABLE)?.to_string_lossy().into_owned());
     // Some files of variables keep the quotes.
     let text = text.trim().trim_matches(['"', '\'']);
     (!text.is_empty()).then(|| Zeroizing::new(text.to_owned()))
+}
+
+/// The same, unless it is a join token: `skepd` reads those from a variable of the same name.
+fn user_token_variable() -> Option<Zeroizing<String>> {
+    let text = token_variable()?;
+    if text.starts_with(JOIN_TOKEN_PREFIX) {
+        eprintln!(
+            "Warning: {TOKEN_VARIABLE} has a join token for skepd, which gives or limits no rights here"
+        );
+        return None;
+    }
+    Some(text)
 }
 
 impl Choice {
@@ -107,27 +118,36 @@ impl Target {
         self.open_as("skep", timeout).await
     }
 
-    /// Like [`open`](Self::open), with this `user-agent`. A user's token also counts on the control
-    /// socket.
+    /// Like [`open`](Self::open), with this `user-agent`. A token in the variable counts for every
+    /// target.
     pub async fn open_as(
         &self,
         user_agent: &'static str,
         timeout: Duration,
     ) -> Result<Connection, Failure> {
-        let socket = match self {
-            Target::Remote(remote) => return remote.open(timeout).await,
-            Target::Socket(socket) => socket,
+        let given = user_token_variable();
+        let socket = match (self, &given) {
+            (Target::Remote(remote), None) => return remote.open(timeout).await,
+            (Target::Remote(remote), Some(token)) => {
+                return remote.with_token(token)?.open(timeout).await;
+            }
+            (Target::Socket(socket), _) => socket,
         };
-        // The variable may also hold the join token of skepd.
-        let token = token_variable()
-            .filter(|text| text.trim().starts_with(TOKEN_PREFIX))
-            .map(|text| text.parse());
-        let token = token
-            .transpose()
-            .map_err(|why| Failure::Invalid(format!("{TOKEN_VARIABLE}: {why}")))?;
-        Ok(Connection::open_as(user_agent, socket, timeout)
-            .await?
-            .on_behalf_of(&OnBehalfOf { token, browser: None }))
+        let connection = Connection::open_as(user_agent, socket, timeout).await?;
+        let Some(given) = given else { return Ok(connection) };
+        let token = Some(remote::token_for_socket(&connection, &given).await?);
+        Ok(connection.on_behalf_of(&OnBehalfOf { token, browser: None }))
+    }
+
+    /// The control socket, for a command that needs root's rights on this machine.
+    pub fn socket_of_root(&self) -> Result<&Path, Failure> {
+        let socket = self.socket()?;
+        if user_token_variable().is_some() {
+            return Err(Failure::Usage(format!(
+                "this command cannot run with a user's token; unset {TOKEN_VARIABLE}"
+            )));
+        }
+        Ok(socket)
     }
 
     /// The control socket, for a command that is about this machine.

@@ -39,10 +39,12 @@ export async function startProvider(packages) {
             client_id: 'skep',
             client_secret: CLIENT_SECRET,
             application_type: 'native',
+            grant_types: ['authorization_code', 'urn:ietf:params:oauth:grant-type:device_code'],
             redirect_uris: ['http://127.0.0.1/signin'],
           },
         ],
         jwks: { keys: [{ ...own.key.privateKey.export({ format: 'jwk' }), kid: own.key.kid }] },
+        features: { deviceFlow: { enabled: true } },
         cookies: { keys: ['cookies'] },
         claims: { email: ['email', 'email_verified'], profile: ['groups'] },
         findAccount: (_, sub) => ({

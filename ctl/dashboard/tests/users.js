@@ -72,7 +72,10 @@ const proxy = createServer((asked, answer) => {
 await once(proxy, 'listening');
 const url = `http://127.0.0.1:${proxy.address().port}`;
 const upstream = (
-  await start(['skep', 'dashboard', '--users-only', '--listen=127.0.0.1:0', `--url=${url}`], /listening on ([\d.:]+)/)
+  await start(
+    ['env', '-u', 'SKEP_RESOLVE_IMAGE', 'skep', 'dashboard', '--users-only', '--listen=127.0.0.1:0', `--url=${url}`],
+    /listening on ([\d.:]+)/,
+  )
 ).found;
 
 const browser = await launch();
@@ -167,6 +170,35 @@ const login = await start(
 const loggedIn = once(login.child, 'exit');
 await signInAs(await newPage(login.found), 'alice');
 assert.deepEqual(await loggedIn, [0, null]);
+
+const device = await start(
+  ['skep', 'login', '--provider=corp', '--device', '--name=swarm', SKEP_HOST],
+  /Sign in at (\S+)/,
+  undefined,
+  'stderr',
+);
+const entered = once(device.child, 'exit');
+const phone = await newPage(device.found);
+await phone.getByRole('button', { name: 'Continue' }).click();
+await signInAs(phone, 'alice');
+assert.deepEqual(await entered, [0, null]);
+
+// The dashboard asks no registry for a user who may not deploy, and no local one for a deployer.
+let lookups = 0;
+const registry = createServer((_, answer) => answer.end())
+  .on('connection', () => lookups++)
+  .listen(0, '127.0.0.1');
+await once(registry, 'listening');
+const local = `127.0.0.1:${registry.address().port}`;
+const update = () => run(alice, ['service', 'update', '--detach', `--image=${local}/app`, 'shop_web']);
+assert.match(await update(), /lacks the permission 'deploy'/);
+await root('user grant corp:shop-team deployer --stack shop');
+assert.match(await update(), /only for administrators/);
+assert.equal(lookups, 0);
+await root(`stack allow shop registry=${local}`);
+await update();
+assert.notEqual(lookups, 0);
+await root('user revoke corp:shop-team deployer --stack shop');
 
 // Without the provider, sessions and pipelines go on, and nobody new gets in.
 provider.stop();

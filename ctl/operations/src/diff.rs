@@ -5,6 +5,10 @@ use std::collections::{BTreeMap, HashMap};
 use serde_json::Value;
 use skep_ctl_base::errors::one_line;
 
+/// The line for differences that the managers do not show to this user.
+pub const HIDDEN_CHANGES: &str =
+    "~ (hidden): changes of variables, commands or options, which only deployers see";
+
 /// One field that differs.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Difference {

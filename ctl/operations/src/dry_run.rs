@@ -1,9 +1,10 @@
 //! `--dry-run`: what a command would change, without changing it.
 
 use serde_json::{Value, json};
-use skep_ctl_base::{errors::Failure, session::Session};
-use skep_objects::spec_change::stored_spec;
+use skep_ctl_base::{errors::Failure, remote::restricted_user, session::Session};
+use skep_objects::{labels, spec_change::stored_spec};
 use skep_proto::{
+    roles::Permission,
     skep::SpecChange,
     swarmkit::{Service, ServiceSpec},
 };
@@ -41,7 +42,16 @@ pub async fn show(
     let stored = stored_spec(&own.cloned().unwrap_or_default(), spec, change);
     let new: Value = shapes::inspect::service_spec(&stored);
     let found = differences(&old, &new);
-    if found.is_empty() {
+    let stack = labels::text(spec, labels::STACK);
+    if change != SpecChange::Update
+        && restricted_user(&session.connection)
+            .await?
+            .is_some_and(|user| !user.may(Permission::Deploy, stack))
+    {
+        session.output.line(
+            "Variables and commands are hidden, and may change too; see 'skep service diff'.",
+        )?;
+    } else if found.is_empty() {
         session.output.line("No changes.")?;
     }
     found.iter().map(Difference::line).try_for_each(|line| session.output.line(line))?;

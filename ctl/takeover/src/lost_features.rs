@@ -3,7 +3,21 @@
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::finding::shortened;
 use skep_objects::{cron::is_scheduled, service::is_job, settings::SETTINGS};
-use skep_proto::swarmkit::{Cluster, Service};
+use skep_proto::{
+    skep::User,
+    swarmkit::{Cluster, Service},
+};
+
+/// A sentence about these users, if there are any.
+pub fn lost_access(users: &[User]) -> Option<String> {
+    let names: Vec<&String> = users.iter().map(|user| &user.name).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "with stock managers there is no audit log, and these users lose access: {}",
+            shortened(&names)
+        )
+    })
+}
 
 /// A sentence for each feature of Skep that some services use.
 pub fn lost_features(cluster: &Cluster, services: &[Service]) -> Vec<String> {

@@ -11,7 +11,7 @@ use http::{
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use reqwest::{RequestBuilder, Url, redirect};
 
-use crate::{RegistryError, dns, manifest, settings::Settings};
+use crate::{RegistryError, dns, local::is_local_url, manifest, settings::Settings};
 
 /// The largest manifest or image configuration. Registries have the same limit.
 const BODY_BYTES_MAX: usize = 4 << 20;
@@ -37,6 +37,8 @@ pub struct Response {
 struct Trust {
     allows_http: bool,
     allows_loopback: bool,
+    /// The error for a local address; `None` if those are allowed.
+    refusal: Option<String>,
 }
 
 impl Trust {
@@ -55,6 +57,7 @@ impl Client {
         settings: &Arc<Settings>,
         registry: &str,
         url: &Url,
+        refusal: Option<String>,
     ) -> Result<Client, RegistryError> {
         let host = url.host_str().unwrap_or_default();
         let failed = |why: String| RegistryError::unreachable(registry, why);
@@ -63,6 +66,7 @@ impl Client {
         let trust = Trust {
             allows_http: is_insecure || url.scheme() == "http",
             allows_loopback: is_loopback,
+            refusal: refusal.clone(),
         };
         let (shared, name) = (Arc::clone(settings), registry.to_owned());
         let certificates = tokio::task::spawn_blocking(move || shared.certificates(&name)).await;
@@ -71,7 +75,7 @@ impl Client {
 
         let mut builder = reqwest::Client::builder()
             .user_agent(concat!("skep/", env!("CARGO_PKG_VERSION")))
-            .dns_resolver(Arc::new(dns::Resolver))
+            .dns_resolver(Arc::new(dns::Resolver { refusal }))
             .redirect(redirect::Policy::none())
             .tls_certs_only(certificates.roots)
             .tls_danger_accept_invalid_certs(is_insecure)
@@ -127,6 +131,9 @@ impl Client {
         url: &Url,
         request: RequestBuilder,
     ) -> Result<Response, RegistryError> {
+        if let Some(refusal) = self.trust.refusal.as_ref().filter(|_| is_local_url(url)) {
+            return Err(RegistryError::invalid(url, refusal));
+        }
         if !self.trust.allows(url) {
             let why = "the registry refers to a URL that is not safe to follow";
             return Err(RegistryError::invalid(url, why));

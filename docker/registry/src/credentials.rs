@@ -14,7 +14,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Deserializer};
 use zeroize::Zeroizing;
 
-use skep_shapes::image::ImageReference;
+use skep_shapes::image::{DOCKER_HUB, ImageReference};
 
 /// Clients write the header with and without padding.
 const BASE64_URL: GeneralPurpose = GeneralPurpose::new(
@@ -45,8 +45,12 @@ fn wiped<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Zeroizing<String>
 impl Credentials {
     /// Reads the header; `None` if it has no credentials.
     pub fn read(header: &str) -> Option<Credentials> {
-        let json = Zeroizing::new(BASE64_URL.decode(header.trim()).ok()?);
-        let read: Credentials = skep_shapes::json::read(&json).ok()?;
+        Credentials::from_json(&Zeroizing::new(BASE64_URL.decode(header.trim()).ok()?))
+    }
+
+    /// Reads the body of a login; `None` if it has no credentials.
+    pub fn from_json(json: &[u8]) -> Option<Credentials> {
+        let read: Credentials = skep_shapes::json::read(json).ok()?;
         let is_empty = read.username.is_empty()
             && read.identitytoken.is_empty()
             && read.registrytoken.is_empty();
@@ -56,13 +60,17 @@ impl Credentials {
     /// Whether the credentials are for the image's registry. Some clients leave the server address
     /// empty.
     pub fn are_for(&self, image: &ImageReference) -> bool {
-        let host = |address: &str| {
-            let address = address.split_once("://").map_or(address, |(_, rest)| rest);
-            address.split('/').next().unwrap_or_default().to_ascii_lowercase()
-        };
         self.serveraddress.is_empty()
             || host(&self.serveraddress) == host(image.login())
             || host(&self.serveraddress) == host(image.registry())
+    }
+
+    /// The registry that they are for, as the names of images have it.
+    pub(crate) fn registry(&self) -> String {
+        match host(&self.serveraddress).as_str() {
+            "" | "index.docker.io" => DOCKER_HUB.to_owned(),
+            host => host.to_owned(),
+        }
     }
 
     /// Returns the header for basic authentication.
@@ -82,6 +90,11 @@ impl Credentials {
     }
 }
 
+fn host(address: &str) -> String {
+    let address = address.split_once("://").map_or(address, |(_, rest)| rest);
+    address.split('/').next().unwrap_or_default().to_ascii_lowercase()
+}
+
 /// A header that is not written into logs.
 fn secret(text: &str) -> Option<HeaderValue> {
     let mut value = HeaderValue::from_str(text).ok()?;
@@ -97,7 +110,10 @@ pub fn token_request(
     credentials: Option<&Credentials>,
 ) -> Option<Request<Bytes>> {
     let encoded = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
-    let query = format!("service={}&scope={}", encoded(service), encoded(scope));
+    let mut query = format!("service={}", encoded(service));
+    if !scope.is_empty() {
+        query = format!("{query}&scope={}", encoded(scope));
+    }
     match credentials {
         Some(own) if !own.identitytoken.is_empty() => {
             let form = format!(

@@ -12,17 +12,30 @@ use std::{
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use tokio::sync::{Semaphore, oneshot};
 
+use crate::local::is_local_address;
+
 /// Maximum number of concurrent DNS lookups.
 const LOOKUPS_MAX: usize = 16;
 static LOOKUPS: Semaphore = Semaphore::const_new(LOOKUPS_MAX);
 
 /// Resolves the names in reqwest's requests with [`lookup`].
-pub struct Resolver;
+pub struct Resolver {
+    /// The error for a name with a local address; `None` if such names are allowed.
+    pub refusal: Option<String>,
+}
 
 impl Resolve for Resolver {
     fn resolve(&self, name: Name) -> Resolving {
         let host = name.as_str().to_owned();
-        Box::pin(async move { Ok(Box::new(lookup(host).await?.into_iter()) as Addrs) })
+        // A URL with this name is refused before, so it is that of a proxy.
+        let refusal = self.refusal.clone().filter(|_| host != "localhost");
+        Box::pin(async move {
+            let addrs = lookup(host).await?;
+            match refusal.filter(|_| addrs.iter().any(|addr| is_local_address(addr.ip()))) {
+                Some(refusal) => Err(refusal.into()),
+                None => Ok(Box::new(addrs.into_iter()) as Addrs),
+            }
+        })
     }
 }
 

@@ -13,6 +13,7 @@ mod client;
 mod credentials;
 mod dns;
 mod error;
+mod local;
 mod manifest;
 mod repository;
 mod settings;
@@ -51,6 +52,7 @@ pub struct Registry {
     name: String,
     config_folder: PathBuf,
     timeout: Duration,
+    allows_local: bool,
     endpoints: OnceCell<Endpoints>,
 }
 
@@ -62,18 +64,48 @@ struct Mirror {
 struct Endpoints {
     mirrors: Vec<Mirror>,
     url: Url,
+    /// The same without TLS.
+    plain_url: Url,
     client: Client,
 }
 
 impl Registry {
     /// Returns the registry of an image, without connecting to it.
     pub fn of(image: &ImageReference<'_>) -> Registry {
+        Registry::named(image.registry().to_owned())
+    }
+
+    /// Returns the registry that credentials are for, without connecting to it.
+    pub fn of_login(credentials: &Credentials) -> Registry {
+        Registry::named(credentials.registry())
+    }
+
+    fn named(name: String) -> Registry {
         Registry {
-            name: image.registry().to_owned(),
+            name,
             config_folder: settings::engine_folder(),
             timeout: LOOKUP_TIMEOUT,
+            allows_local: true,
             endpoints: OnceCell::new(),
         }
+    }
+
+    /// Refuses loopback and link-local addresses, also behind names and redirects, unless the
+    /// registry is one of `allowed`. For requests that a server makes for its users.
+    #[must_use]
+    pub fn with_local_only_if(self, allowed: &[String]) -> Registry {
+        let allows_local = allowed.iter().any(|name| name.eq_ignore_ascii_case(&self.name));
+        Registry { allows_local, endpoints: OnceCell::new(), ..self }
+    }
+
+    /// Checks that the registry accepts the credentials. Cancel safe.
+    pub async fn log_in(&self, credentials: &Credentials) -> Result<(), RegistryError> {
+        let login = async {
+            let endpoints = self.endpoints.get_or_try_init(|| self.endpoints()).await?;
+            endpoints.ask(Some(credentials), Repository::log_in).await
+        };
+        let timed_out = |_| RegistryError::TimedOut(self.name.clone(), self.timeout);
+        timeout(self.timeout, login).await.map_err(timed_out)?
     }
 
     /// Looks up an image of this registry. Credentials for another registry are ignored. Cancel
@@ -90,12 +122,12 @@ impl Registry {
             // for the registry.
             let mirror_timeout = self.timeout.div_f64(2.0 * endpoints.mirrors.len().max(1) as f64);
             for Mirror { url, client } in &endpoints.mirrors {
-                let lookup = Repository::new(client, url, image, None).inspect();
+                let lookup = Repository::new(client, url, None).inspect(image);
                 if let Ok(Ok(found)) = timeout(mirror_timeout, lookup).await {
                     return Ok(found);
                 }
             }
-            endpoints.inspect(image, credentials).await
+            endpoints.ask(credentials, |repository| repository.inspect(image)).await
         };
         let timed_out = |_| RegistryError::TimedOut(self.name.clone(), self.timeout);
         timeout(self.timeout, lookup).await.map_err(timed_out)?
@@ -115,28 +147,39 @@ impl Registry {
         let mut mirrors = Vec::new();
         for url in mirror_urls {
             let name = url.authority().rsplit('@').next().unwrap_or_default();
-            let client = Client::new(&settings, name, &url).await?;
+            let client = Client::new(&settings, name, &url, None).await?;
             mirrors.push(Mirror { url, client });
         }
-        let url = Url::parse(&format!("https://{host}")).map_err(|e| failed(e.to_string()))?;
-        Ok(Endpoints { mirrors, client: Client::new(&settings, host, &url).await?, url })
+        if !host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:[]".contains(&byte)) {
+            return Err(failed("it is not the name of a registry".to_owned()));
+        }
+        let parse =
+            |scheme| Url::parse(&format!("{scheme}://{host}")).map_err(|e| failed(e.to_string()));
+        let (url, plain_url) = (parse("https")?, parse("http")?);
+        let refusal = (!self.allows_local).then(|| local::refusal(&self.name));
+        Ok(Endpoints {
+            mirrors,
+            client: Client::new(&settings, host, &url, refusal).await?,
+            url,
+            plain_url,
+        })
     }
 }
 
 impl Endpoints {
     /// Asks the registry itself. As in Docker, an insecure registry is tried with TLS first, and
     /// then without.
-    async fn inspect(
-        &self,
-        image: &ImageReference<'_>,
-        credentials: Option<&Credentials>,
-    ) -> Result<Distribution, RegistryError> {
-        let result = Repository::new(&self.client, &self.url, image, credentials).inspect().await;
-        let tries_http =
-            self.client.allows_http() && result.as_ref().is_err_and(RegistryError::is_unreachable);
-        let plain = Url::parse(&format!("http://{}", image.registry()));
-        let Some(plain) = plain.ok().filter(|_| tries_http) else { return result };
-        match Repository::new(&self.client, &plain, image, credentials).inspect().await {
+    async fn ask<'a, T, F: Future<Output = Result<T, RegistryError>>>(
+        &'a self,
+        credentials: Option<&'a Credentials>,
+        ask: impl Fn(Repository<'a>) -> F,
+    ) -> Result<T, RegistryError> {
+        let result = ask(Repository::new(&self.client, &self.url, credentials)).await;
+        if !self.client.allows_http() || !result.as_ref().is_err_and(RegistryError::is_unreachable)
+        {
+            return result;
+        }
+        match ask(Repository::new(&self.client, &self.plain_url, credentials)).await {
             // The registry requires TLS, so the first error is the cause.
             Err(RegistryError::Refused { status: StatusCode::BAD_REQUEST, .. }) => result,
             Err(error) if error.is_unreachable() => result,

@@ -26,7 +26,7 @@ const MANIFEST_TYPES: &str = "application/vnd.oci.image.index.v1+json, \
 pub struct Repository<'a> {
     client: &'a Client,
     registry: &'a Url,
-    image: &'a ImageReference<'a>,
+    /// Empty for a login.
     path: String,
     credentials: Option<&'a Credentials>,
     /// The answer to the registry's last challenge.
@@ -37,21 +37,28 @@ impl<'a> Repository<'a> {
     pub fn new(
         client: &'a Client,
         registry: &'a Url,
-        image: &'a ImageReference<'a>,
         credentials: Option<&'a Credentials>,
     ) -> Repository<'a> {
-        let path = match image.registry() {
-            DOCKER_HUB if !image.path.contains('/') => format!("library/{}", image.path),
-            _ => image.path.to_owned(),
-        };
-        Repository { client, registry, image, path, credentials, authorization: None }
+        Repository { client, registry, path: String::new(), credentials, authorization: None }
+    }
+
+    /// Checks that the registry accepts the credentials.
+    pub async fn log_in(mut self) -> Result<(), RegistryError> {
+        self.get("").await.map(drop)
     }
 
     /// Returns the digest and the platforms of the image.
-    pub async fn inspect(mut self) -> Result<Distribution, RegistryError> {
-        let name = self.image.digest.or(self.image.tag).unwrap_or("latest");
-        let Response { url, headers, body, .. } = self.get(&format!("manifests/{name}")).await?;
-        let digest = match self.image.digest {
+    pub async fn inspect(
+        mut self,
+        image: &ImageReference<'_>,
+    ) -> Result<Distribution, RegistryError> {
+        self.path = match image.registry() {
+            DOCKER_HUB if !image.path.contains('/') => format!("library/{}", image.path),
+            _ => image.path.to_owned(),
+        };
+        let name = image.digest.or(image.tag).unwrap_or("latest");
+        let Response { url, headers, body, .. } = self.get(&format!("/manifests/{name}")).await?;
+        let digest = match image.digest {
             Some(digest) if digest_of(digest, &body).as_deref() == Some(digest) => {
                 digest.to_owned()
             }
@@ -68,7 +75,7 @@ impl<'a> Repository<'a> {
             Some(_) if kind == manifest::OCI_IMAGE => Vec::new(),
             // The image is usable even if its configuration, which has the platform, cannot be
             // read.
-            Some(config) => match self.get(&format!("blobs/{config}")).await {
+            Some(config) => match self.get(&format!("/blobs/{config}")).await {
                 Ok(blob) if digest_of(config, &blob.body).as_deref() == Some(config) => {
                     manifest::platform_of_config(&blob.body)
                 }
@@ -81,7 +88,7 @@ impl<'a> Repository<'a> {
     /// Gets a manifest or blob, and repeats the request once if it is challenged.
     async fn get(&mut self, part: &str) -> Result<Response, RegistryError> {
         let base = self.registry.as_str().trim_end_matches('/');
-        let url = format!("{base}/v2/{}/{part}", self.path);
+        let url = format!("{base}/v2/{}{part}", self.path);
         let response = self.send(&url, self.authorization.as_ref()).await?;
         let challenges = response.headers.get_all(WWW_AUTHENTICATE).iter();
         let challenge = Challenge::choose(challenges.filter_map(|value| value.to_str().ok()));
@@ -130,7 +137,11 @@ impl<'a> Repository<'a> {
         if let Some(token) = credentials.and_then(Credentials::registry_token) {
             return Ok(Some(token));
         }
-        let own_scope = format!("repository:{}:pull", self.path);
+        let own_scope = if self.path.is_empty() {
+            String::new()
+        } else {
+            format!("repository:{}:pull", self.path)
+        };
         // After a redirect, the repository may have another path.
         let is_redirected = url.origin() != self.registry.origin();
         let scope = if is_redirected && !scope.is_empty() { scope } else { &own_scope };

@@ -1,25 +1,62 @@
 //! `/distribution/{name}/json`: the digest of an image and its platforms, which clients write into
 //! the services that they create. For clients that are too old to ask, the server writes the
-//! digest.
+//! digest. And `/auth`, which checks a login at a registry.
 
 use std::sync::Arc;
 
 use axum::{
     Router,
-    extract::{Path, Request, State},
+    extract::{FromRequest as _, Path, Request, State},
     response::{IntoResponse as _, Response},
-    routing::get,
+    routing::{get, post},
 };
 use http::{HeaderMap, HeaderValue, StatusCode};
+use serde_json::json;
+use skep_proto::skep::GetIdentityRequest;
 
-use super::{Context, engine, error::ApiError, pull::REGISTRY_AUTH, reply::Json};
+use super::{
+    Context, body::RequestBody, engine, error::ApiError, pull::REGISTRY_AUTH, reply::Json,
+};
 use crate::{
     image::ImageReference,
-    registry::{self, Credentials, RegistryError},
+    registry::{Credentials, Distribution, Registry, RegistryError},
 };
 
 pub fn routes() -> Router<Arc<Context>> {
-    Router::new().route("/distribution/{*name}", get(inspect))
+    Router::new().route("/distribution/{*name}", get(inspect)).route("/auth", post(log_in))
+}
+
+/// The registry as this client may reach it.
+async fn for_client(context: &Context, registry: Registry) -> Result<Registry, ApiError> {
+    if !context.is_restricted {
+        return Ok(registry);
+    }
+    let user = context.backend.authentication().get_identity(GetIdentityRequest {}).await?;
+    Ok(registry.with_local_only_if(&user.get_ref().local_registries))
+}
+
+async fn look_up(
+    context: &Context,
+    image: &ImageReference<'_>,
+    auth: Option<&str>,
+) -> Result<Distribution, ApiError> {
+    let registry = for_client(context, Registry::of(image)).await?;
+    Ok(registry.inspect(image, auth.and_then(Credentials::read).as_ref()).await?)
+}
+
+/// `docker login`. The server only checks the credentials; the client stores them.
+async fn log_in(
+    State(context): State<Arc<Context>>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    if let Some(engine) = &context.engine {
+        return engine.pass(request).await;
+    }
+    let RequestBody(body) = RequestBody::from_request(request, &()).await?;
+    let credentials = Credentials::from_json(&body)
+        .ok_or_else(|| ApiError::bad_request("a login needs a user name or a token"))?;
+    for_client(&context, Registry::of_login(&credentials)).await?.log_in(&credentials).await?;
+    Ok(Json(json!({ "IdentityToken": "", "Status": "Login Succeeded" })).into_response())
 }
 
 /// Forwards the lookup to the paired engine, if there is one: its command line may name a proxy or
@@ -37,7 +74,7 @@ async fn inspect(
         return Err(ApiError::not_found("page not found"));
     };
     let auth = headers.get(REGISTRY_AUTH).and_then(|auth| auth.to_str().ok());
-    let found = registry::inspect(&reference(name)?, auth.and_then(Credentials::read)).await?;
+    let found = look_up(&context, &reference(name)?, auth).await?;
     Ok(Json(found).into_response())
 }
 
@@ -57,7 +94,7 @@ pub async fn with_digest(
         return Ok(name.to_owned());
     }
     let Some(engine) = &context.engine else {
-        let found = registry::inspect(&image, auth.and_then(Credentials::read)).await?;
+        let found = look_up(context, &image, auth).await?;
         return Ok(image.with_digest(&found.descriptor.digest));
     };
     let mut request = engine::get(&format!("/distribution/{name}/json"));

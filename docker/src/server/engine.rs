@@ -23,7 +23,9 @@ use serde_json::{Map, Value};
 use skep_client::identity::Identity;
 use tokio::{net::UnixStream, time::timeout};
 
-use super::{connection::Hijacked, error::ApiError, path, version::ApiVersion};
+use super::{
+    connection::Hijacked, engine_call::ReachedEngine, error::ApiError, path, version::ApiVersion,
+};
 
 /// The engine is on this machine, so it accepts connections quickly.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -74,8 +76,8 @@ impl Engine {
             request.headers_mut().insert(CONNECTION, HeaderValue::from_static("Upgrade"));
             request.headers_mut().insert(UPGRADE, HeaderValue::from_static("tcp"));
         }
+        request.extensions().get().into_iter().for_each(ReachedEngine::set);
         let mut response = self.send(request).await?;
-        response.extensions_mut().insert(FromEngine);
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             let hijacked = Hijacked::Engine(hyper::upgrade::on(&mut response));
             response.extensions_mut().insert(hijacked);
@@ -190,10 +192,6 @@ fn hijacks(request: &Request) -> bool {
         && request.version() < Version::HTTP_2
         && matches!(path[..], [.., "exec", _, "start"] | [.., "containers", _, "attach"])
 }
-
-/// Marks a response as the engine's.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct FromEngine;
 
 /// The version that a client put before the path.
 #[derive(Clone, Copy, Debug)]

@@ -13,7 +13,12 @@ use skep_client::identity::Identity;
 use skep_proto::roles::Permission;
 use tonic::{Code, Status};
 
-use super::{Context, Server, engine::FromEngine, error::ApiError, permissions, stock_swarm};
+use super::{
+    Context, Server,
+    engine_call::{EngineCall, ReachedEngine, is_audited},
+    error::ApiError,
+    permissions, stock_swarm,
+};
 
 /// Decides about the requests of a listener or a connection.
 pub trait Guard: Send + Sync + 'static {
@@ -25,7 +30,46 @@ pub trait Guard: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<Admission, Status>>;
 
     /// Reports a change that the paired engine handled without a call to the daemon.
-    fn passed_to_engine(&self, client: &Admission, method: &Method, path: &str, status: StatusCode);
+    fn passed_to_engine(&self, _: &Admission, _: &Method, _path: &str, _: StatusCode) {}
+
+    /// Whether requests to the paired engine are to be reported.
+    fn is_auditing(&self) -> bool {
+        true
+    }
+
+    /// Reports such a request in full, without a status if its client has left. The response waits
+    /// for the future, which may also be dropped.
+    fn record_engine_call(
+        &self,
+        client: &Admission,
+        call: &EngineCall,
+        status: Option<StatusCode>,
+    ) -> BoxFuture<'static, ()> {
+        if let Some(status) = status {
+            self.passed_to_engine(client, &call.method, &call.path, status);
+        }
+        Box::pin(async {})
+    }
+}
+
+/// A request that is reported if it reaches the engine, also when it is dropped.
+struct Report<'r> {
+    guard: &'r dyn Guard,
+    client: &'r Admission,
+    call: EngineCall,
+    reached: ReachedEngine,
+}
+
+impl Report<'_> {
+    fn send(&self, status: Option<StatusCode>) -> Option<BoxFuture<'static, ()>> {
+        self.reached.take().then(|| self.guard.record_engine_call(self.client, &self.call, status))
+    }
+}
+
+impl Drop for Report<'_> {
+    fn drop(&mut self) {
+        self.send(None);
+    }
 }
 
 /// A client that may make its request.
@@ -76,19 +120,25 @@ impl Server {
             }
             Err(refusal) => return ApiError::of_daemon(refusal).into_response(),
         };
-        let change = (!head.method.is_safe()).then(|| (head.method.clone(), head.uri.clone()));
         let server = if client.identity == Identity::Root {
             self
         } else {
             guarded.server_for(&client, &self.context)
         };
-        let response =
-            stock_swarm::route(&server.context, server.router, Request::from_parts(head, body))
-                .await;
-        if let Some((method, uri)) =
-            change.filter(|_| response.extensions().get::<FromEngine>().is_some())
-        {
-            guarded.guard.passed_to_engine(&client, &method, uri.path(), response.status());
+        let (mut request, guard) = (Request::from_parts(head, body), &*guarded.guard);
+        let Some(engine) =
+            server.context.engine.as_ref().filter(|_| is_audited(&request) && guard.is_auditing())
+        else {
+            return stock_swarm::route(&server.context, server.router, request).await;
+        };
+        let report = match EngineCall::of(engine, &mut request).await {
+            Ok(call) => Report { guard, client: &client, call, reached: ReachedEngine::default() },
+            Err(error) => return error.into_response(),
+        };
+        request.extensions_mut().insert(report.reached.clone());
+        let response = stock_swarm::route(&server.context, server.router, request).await;
+        if let Some(written) = report.send(Some(response.status())) {
+            written.await;
         }
         response
     }
@@ -103,6 +153,7 @@ impl Guarded {
         let server = Server::of(Context {
             backend: context.backend.clone().with_identity(client.identity.clone()),
             engine: context.engine.clone().filter(|_| client.is_admin),
+            is_restricted: !client.is_admin,
             ..context.clone()
         });
         *last = Some(ClientServer { client: client.clone(), server: server.clone() });

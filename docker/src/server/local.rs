@@ -40,7 +40,7 @@ pub async fn answer(
         ["containers", "create"]
         | ["images", "create" | "load" | "search"]
         | ["volumes", "create"]
-        | ["build" | "commit" | "session" | "grpc" | "auth", ..]
+        | ["build" | "commit" | "session" | "grpc", ..]
         | ["exec", ..]
         | ["plugins", "pull"] => Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, NO_ENGINE)),
         ["containers", id, ..] => Err(ApiError::not_found(format!("No such container: {id}"))),

@@ -10,6 +10,7 @@ mod connection;
 mod containers;
 mod distribution;
 pub mod engine;
+mod engine_call;
 pub mod error;
 mod events;
 mod find;
@@ -55,6 +56,7 @@ use http::{StatusCode, header::LOCATION};
 use skep_client::entrance::Entrance;
 
 pub use connection::serve as serve_connection;
+pub use engine_call::EngineCall;
 pub use guard::{Admission, Guard};
 pub use serve::{serve, serve_per_connection};
 pub use skep_listener::{serve_with, tls};
@@ -67,6 +69,8 @@ use crate::backend::{Backend, Swarm};
 struct Context {
     backend: Backend,
     engine: Option<Engine>,
+    /// Whether the client is a user who is no administrator.
+    is_restricted: bool,
     all_tasks: list::Permits,
     broken_execs: containers::BrokenExecs,
 }
@@ -95,6 +99,7 @@ impl Server {
         Server::of(Context {
             backend,
             engine,
+            is_restricted: false,
             all_tasks: list::Permits::new(),
             broken_execs: Default::default(),
         })

@@ -15,6 +15,11 @@ pub const ROUTES: &[(&str, &str, Permission)] = &[
     ("GET", "/info", Discover),
     ("GET", "/events", Discover),
     ("GET", "/distribution/{*name}", Deploy),
+    ("POST", "/auth", Deploy),
+    // `docker inspect` tries these too. Only administrators find anything there.
+    ("GET", "/images/{*name}/json", Discover),
+    ("GET", "/plugins/{*name}/json", Discover),
+    ("GET", "/volumes/{id}", Discover),
     ("GET", "/nodes", Discover),
     ("GET", "/nodes/{id}", Discover),
     ("DELETE", "/nodes/{id}", Administer),
@@ -28,7 +33,7 @@ pub const ROUTES: &[(&str, &str, Permission)] = &[
     ("GET", "/tasks", Discover),
     ("GET", "/tasks/{id}", Discover),
     ("GET", "/tasks/{id}/logs", Logs),
-    ("GET", "/containers/{id}/json", Logs),
+    ("GET", "/containers/{id}/json", View),
     ("GET", "/containers/{id}/logs", Logs),
     ("GET", "/containers/{id}/stats", View),
     ("HEAD", "/containers/{id}/archive", Exec),
@@ -70,10 +75,12 @@ pub fn needed(method: &Method, path: &str) -> Permission {
 }
 
 fn matches(pattern: &str, path: &str) -> bool {
+    if let Some((start, end)) = pattern.split_once("{*name}") {
+        return path.strip_prefix(start).is_some_and(|rest| rest.ends_with(end));
+    }
     let mut segments = path.split('/');
     for expected in pattern.split('/') {
         match (expected, segments.next()) {
-            ("{*name}", Some(_)) => return true,
             ("{id}", Some(id)) if !id.is_empty() => {}
             (expected, segment) if segment == Some(expected) => {}
             _ => return false,

@@ -1,13 +1,13 @@
 //! Who may reach the container of a task, and see what it uses.
 
-use skep_objects::{containers, labels::STACK};
+use skep_objects::containers;
 use skep_proto::{
     roles::Permission::{Administer, Deploy, Exec, View},
     skep::{
         ContainerFrame, ContainerOperation, GetUsageHistoryRequest, GetUsageRequest,
         GetUsageResponse, ListContainersResponse, UsageGroup, get_usage_history_request::Subject,
     },
-    swarmkit::{Annotations, Service, ServiceSpec, Task},
+    swarmkit::{Service, Task},
 };
 use skep_store::Kind;
 
@@ -39,32 +39,7 @@ fn may_inspect(scope: &Scope<'_>, task: &Task) -> bool {
 fn stays_in_stack(scope: &Scope<'_>, task: &Task) -> Result<(), Refusal> {
     let stack = stack_of_task(task)
         .ok_or_else(|| scope.principal.lacks(Administer, " for a task outside of a stack"))?;
-    let stored = task.service_annotations.clone().unwrap_or_default();
-    // These labels decide what the container gets. The others, and its placement, only concern who
-    // deploys it.
-    let labels = stored
-        .labels
-        .into_iter()
-        .filter(|(key, _)| [STACK, skep_objects::labels::API_ROLE].contains(&key.as_str()))
-        .collect();
-    let mut spec = ServiceSpec {
-        annotations: Some(Annotations { name: stored.name, labels, ..Default::default() }),
-        task: task.spec.clone(),
-        ..Default::default()
-    };
-    spec.task.iter_mut().for_each(|own| (own.placement, own.resources) = (None, None));
-    if let Some(own) = spec.task.as_mut().filter(|own| own.networks.is_empty()) {
-        // Old clients name the networks outside of the task's spec.
-        let networks = task.networks.iter().filter_map(|attachment| attachment.network.as_deref());
-        let networks = networks.filter(|network| !skep_objects::network::is_ingress(network));
-        own.networks = networks
-            .map(|network| skep_proto::swarmkit::NetworkAttachmentConfig {
-                target: network.id.clone(),
-                ..Default::default()
-            })
-            .collect();
-    }
-    Checker::new(scope.tables, stack).service(Some(&spec), &spec)
+    Checker::new(scope.tables, stack).task(task)
 }
 
 impl Reply for ListContainersResponse {

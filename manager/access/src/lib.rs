@@ -7,6 +7,7 @@
 
 #![forbid(unsafe_code)]
 
+mod changes;
 mod containers;
 mod operate;
 pub mod policy;
@@ -15,13 +16,16 @@ mod redact;
 mod refusal;
 mod replies;
 mod requests;
+mod risk;
 pub mod rules;
 mod scope;
 pub mod spec;
 mod targets;
+pub mod withdrawal;
 
-pub use principal::Principal;
+pub use principal::{Principal, grants_of};
 pub use refusal::Refusal;
+pub use replies::CREDENTIALS_FINDING;
 pub use requests::{Request, spec_to_store};
 pub use scope::Scope;
 pub use targets::Target;

@@ -17,7 +17,7 @@ pub(crate) fn scaled_or_restarted(
         .then(|| with_scale_of(stored, sent))
 }
 
-fn with_scale_of(spec: &ServiceSpec, other: &ServiceSpec) -> ServiceSpec {
+pub(crate) fn with_scale_of(spec: &ServiceSpec, other: &ServiceSpec) -> ServiceSpec {
     let mut spec = ServiceSpec { mode: other.mode, ..spec.clone() };
     if let (Some(task), Some(other)) = (&mut spec.task, &other.task) {
         task.force_update = other.force_update;
@@ -26,7 +26,7 @@ fn with_scale_of(spec: &ServiceSpec, other: &ServiceSpec) -> ServiceSpec {
 }
 
 /// Clients add and drop empty parts, and sort lists.
-fn comparable(spec: &ServiceSpec) -> Value {
+pub(crate) fn comparable(spec: &ServiceSpec) -> Value {
     normalized(skep_shapes::inspect::service_spec(spec))
 }
 

@@ -6,6 +6,7 @@ use skep_input::{
     InvalidValue,
     quantities::{cpus_text, memory_bytes, memory_text, nano_cpus},
 };
+use skep_proto::skep::StackPolicy;
 use skep_resources::ReadError;
 use skep_store::{Kind, Tables};
 
@@ -70,6 +71,8 @@ pub enum Exception {
     Capability(String),
     /// An image repository that others pull with credentials.
     Image(String),
+    /// A registry on a loopback or link-local address, which managers then ask for deployers.
+    Registry(String),
     Feature(Feature),
     /// The most replicas of a service.
     Replicas(u64),
@@ -85,6 +88,17 @@ pub(crate) fn capability(text: &str) -> String {
 }
 
 impl Exception {
+    /// Whether it allows more than `other`, which it [replaces](Self::replaces).
+    pub(crate) fn exceeds(&self, other: &Exception) -> bool {
+        match (self, other) {
+            (Exception::Bind { is_read_only, .. }, _) => !is_read_only,
+            (Exception::Replicas(own), Exception::Replicas(other)) => own > other,
+            (Exception::Cpus(own), Exception::Cpus(other))
+            | (Exception::Memory(own), Exception::Memory(other)) => own > other,
+            _ => false,
+        }
+    }
+
     /// Whether a policy can have only one of the two.
     pub fn replaces(&self, other: &Exception) -> bool {
         match (self, other) {
@@ -141,6 +155,10 @@ impl FromStr for Exception {
             "image" => crate::spec::repository(value)
                 .map(Exception::Image)
                 .ok_or_else(|| InvalidValue::new("write image=registry.example.org/team/app")),
+            "registry" if !value.contains(['/', ',', ' ']) => {
+                Ok(Exception::Registry(value.to_ascii_lowercase()))
+            }
+            "registry" => Err(InvalidValue::new("write registry=localhost:5000")),
             "replicas" => value
                 .parse()
                 .map(Exception::Replicas)
@@ -154,7 +172,7 @@ impl FromStr for Exception {
 
 fn expected() -> InvalidValue {
     InvalidValue::new(format!(
-        "write KIND=VALUE with bind, network, secret, config, volume, port, host, capability, image, replicas, cpus or memory, or one of {}",
+        "write KIND=VALUE with bind, network, secret, config, volume, port, host, capability, image, registry, replicas, cpus or memory, or one of {}",
         FEATURES.map(|(_, name)| name).join(", ")
     ))
 }
@@ -200,6 +218,7 @@ impl fmt::Display for Exception {
             Exception::Host(name) => write!(f, "host={name}"),
             Exception::Capability(name) => write!(f, "capability={name}"),
             Exception::Image(name) => write!(f, "image={name}"),
+            Exception::Registry(name) => write!(f, "registry={name}"),
             Exception::Feature(feature) => f.write_str(
                 FEATURES.iter().find(|(own, _)| own == feature).map_or("", |(_, name)| name),
             ),
@@ -218,8 +237,17 @@ pub(crate) struct Policy(Vec<Exception>);
 
 impl Policy {
     pub fn of(tables: &Tables, stack: &str) -> Result<Policy, ReadError> {
-        let stored = skep_resources::users::policy(tables, stack)?;
-        Ok(Policy(stored.exceptions.iter().filter_map(|text| text.parse().ok()).collect()))
+        Ok(Policy::new(&skep_resources::users::policy(tables, stack)?))
+    }
+
+    pub fn new(stored: &StackPolicy) -> Policy {
+        Policy(stored.exceptions.iter().filter_map(|text| text.parse().ok()).collect())
+    }
+
+    pub fn registries(self) -> impl Iterator<Item = String> {
+        self.0
+            .into_iter()
+            .filter_map(|own| if let Exception::Registry(name) = own { Some(name) } else { None })
     }
 
     /// Whether an exception includes this one.

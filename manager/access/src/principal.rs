@@ -4,13 +4,16 @@ use skep_client::identity::Identity;
 use skep_proto::{
     prost_types::Timestamp,
     roles::Permission,
-    skep::{Grant, Role},
+    skep::{Grant, Role, StackPolicy},
 };
 use skep_resources::users;
 use skep_store::Tables;
 use subtle::ConstantTimeEq as _;
 
-use crate::Refusal;
+use crate::{Refusal, policy::Policy, refusal::shell_word};
+
+/// The placeholder for a stack in a suggested command.
+pub(crate) const ANY_STACK: &str = "STACK";
 
 /// An authenticated caller.
 #[derive(Clone, Debug, PartialEq)]
@@ -55,10 +58,7 @@ impl Principal {
                 "the credential expired at {expires_at}; sign in again, or ask for a new one"
             )));
         }
-        // A group that cannot be read grants nothing.
-        let groups =
-            credential.groups.iter().filter_map(|group| users::user(tables, group).ok()?);
-        user.grants.extend(groups.flat_map(|group| group.grants));
+        user.grants.extend(grants_of(tables, &credential.groups));
         Ok(Principal {
             name: user.name,
             grants: user.grants,
@@ -93,10 +93,53 @@ impl Principal {
     /// The refusal for a missing permission. `place` continues the sentence, as in
     /// ` in stack shop`.
     pub fn lacks(&self, permission: Permission, place: &str) -> Refusal {
-        Refusal::Denied(format!(
-            "user {} lacks the permission '{permission}'{place}; the role {} has it",
-            self.name,
-            permission.role()
-        ))
+        self.lacks_in(permission, place, None)
     }
+
+    /// The same, with the command that grants the permission in this stack, or else in all.
+    pub(crate) fn lacks_in(
+        &self,
+        permission: Permission,
+        place: &str,
+        stack: Option<&str>,
+    ) -> Refusal {
+        let (name, role) = (&self.name, permission.role());
+        let mut text = format!(
+            "user {name} lacks the permission '{permission}'{place}; the role {role} has it"
+        );
+        let word =
+            |text, placeholder: &str| shell_word(text).unwrap_or_else(|| placeholder.to_owned());
+        // Clients of the discovery socket are no users.
+        if !self.credential.is_empty() {
+            let mut command = format!("skep user grant {} {role}", word(name, "NAME"));
+            let mut warning = "";
+            if permission == Permission::Administer {
+                warning = "; warning: that role is root on every node";
+            } else if let Some(stack) = stack {
+                command = format!("{command} --stack {}", word(stack, ANY_STACK));
+            }
+            text = format!("{text}; an administrator can run '{command}'{warning}");
+        }
+        Refusal::Denied(text)
+    }
+
+    /// The stack to suggest in a refusal that concerns no particular one.
+    pub(crate) fn usual_stack(&self) -> &str {
+        let first = self.grants.first().map_or("", |grant| &grant.stack);
+        let is_only = !first.is_empty() && self.grants.iter().all(|grant| grant.stack == first);
+        if is_only { first } else { ANY_STACK }
+    }
+
+    /// The registries on loopback and link-local addresses that managers ask for this user.
+    pub fn local_registries(&self, tables: &Tables) -> Vec<String> {
+        let policies = skep_resources::list::<StackPolicy>(tables, &[]).flatten();
+        let own = policies.filter(|policy| self.may(Permission::Deploy, Some(&policy.stack)));
+        own.flat_map(|policy| Policy::new(&policy).registries()).collect()
+    }
+}
+
+/// The grants of these users and groups. One that cannot be read has none.
+pub fn grants_of<'n>(tables: &Tables, names: impl IntoIterator<Item = &'n String>) -> Vec<Grant> {
+    let users = names.into_iter().filter_map(|name| users::user(tables, name).ok()?);
+    users.flat_map(|user| user.grants).collect()
 }

@@ -1,7 +1,10 @@
 //! Objects as a user who is no administrator sees them.
 
+use std::mem::take;
+
 use skep_proto::{
     interned::Interned,
+    prost_types::Any,
     roles::Permission::{Deploy, Discover, View},
     skep::{Autoscaling, Deployment, DeploymentPart},
     swarmkit::{
@@ -25,36 +28,64 @@ pub(crate) trait Visible {
     fn show(&mut self, scope: &Scope<'_>) -> bool;
 }
 
-/// Removes the registry credentials. Unless the reader may deploy, also what often holds passwords.
-pub(crate) fn spec(spec: &mut ServiceSpec, may_deploy: bool) {
-    spec.task.iter_mut().for_each(|task| task_spec(task, may_deploy));
+/// What was removed from a spec, apart from the registry credentials.
+#[derive(Default, PartialEq)]
+pub(crate) struct Hidden {
+    env: Vec<String>,
+    command: Vec<String>,
+    args: Vec<String>,
+    health_check: Vec<String>,
+    /// Of volumes and of the log driver.
+    options: Vec<(String, String)>,
+    payload: Option<Any>,
 }
 
-fn task_spec(spec: &mut Interned<TaskSpec>, may_deploy: bool) {
-    // Changing a shared spec copies it.
-    if may_deploy
-        && matches!(&spec.runtime, Some(Runtime::Container(container)) if container.pull_options.is_none())
-    {
-        return;
+/// Removes the registry credentials. Unless the reader may deploy, also what often holds passwords.
+pub(crate) fn spec(spec: &mut ServiceSpec, may_deploy: bool) -> Hidden {
+    let Some(task) = &mut spec.task else { return Hidden::default() };
+    if may_deploy {
+        remove_credentials(task);
+        return Hidden::default();
     }
+    hide(task)
+}
+
+fn remove_credentials(spec: &mut Interned<TaskSpec>) {
+    // Changing a shared spec copies it.
+    match &spec.runtime {
+        Some(Runtime::Container(container)) if container.pull_options.is_none() => {}
+        Some(Runtime::Container(_)) => {
+            if let Some(Runtime::Container(container)) = &mut spec.runtime {
+                container.pull_options = None;
+            }
+        }
+        // The spec of a plugin may have them anywhere.
+        _ => drop(hide(spec)),
+    }
+}
+
+fn hide(spec: &mut TaskSpec) -> Hidden {
+    let mut hidden = Hidden::default();
     match &mut spec.runtime {
         Some(Runtime::Container(container)) => {
             container.pull_options = None;
-            if may_deploy {
-                return;
-            }
-            (container.env, container.command, container.args) = Default::default();
-            container.healthcheck.iter_mut().for_each(|check| check.test.clear());
+            hidden.env = take(&mut container.env);
+            hidden.command = take(&mut container.command);
+            hidden.args = take(&mut container.args);
+            hidden
+                .health_check
+                .extend(container.healthcheck.iter_mut().flat_map(|check| take(&mut check.test)));
             let volumes = container
                 .mounts
                 .iter_mut()
                 .filter_map(|mount| mount.volume_options.as_mut()?.driver_config.as_mut());
-            volumes.for_each(|driver| driver.options.clear());
+            hidden.options.extend(volumes.flat_map(|driver| take(&mut driver.options)));
         }
-        Some(Runtime::Generic(generic)) => generic.payload = None,
+        Some(Runtime::Generic(generic)) => hidden.payload = generic.payload.take(),
         Some(Runtime::Attachment(_)) | None => {}
     }
-    spec.log_driver.iter_mut().for_each(|driver| driver.options.clear());
+    hidden.options.extend(spec.log_driver.iter_mut().flat_map(|driver| take(&mut driver.options)));
+    hidden
 }
 
 impl Visible for Service {
@@ -63,7 +94,9 @@ impl Visible for Service {
             return false;
         }
         let may_deploy = scope.may(Deploy, stack_of(self));
-        self.spec.iter_mut().chain(&mut self.previous_spec).for_each(|own| spec(own, may_deploy));
+        for own in self.spec.iter_mut().chain(&mut self.previous_spec) {
+            spec(own, may_deploy);
+        }
         true
     }
 }
@@ -85,10 +118,10 @@ impl Tasks {
         let Some(spec) = &mut task.spec else { return true };
         match self.0.get(&task.service_id).filter(|(whole, _)| !may_deploy && whole == spec) {
             Some((_, redacted)) => spec.clone_from(redacted),
-            None if may_deploy => task_spec(spec, true),
+            None if may_deploy => remove_credentials(spec),
             None => {
                 let whole = spec.clone();
-                task_spec(spec, false);
+                hide(spec);
                 self.0.insert(task.service_id.clone(), (whole, spec.clone()));
             }
         }
@@ -156,6 +189,7 @@ impl Visible for Config {
 impl Visible for Deployment {
     fn show(&mut self, scope: &Scope<'_>) -> bool {
         self.credentials.clear();
+        self.submitter = None;
         let troubles = self.progress.iter_mut().map(|progress| &mut progress.trouble);
         troubles
             .chain(&mut self.warnings)

@@ -28,3 +28,10 @@ impl From<Refusal> for Status {
         Status::new(code, refusal.to_string())
     }
 }
+
+/// A word for the command that a refusal suggests; `None` if it is not safe to paste.
+pub(crate) fn shell_word(word: &str) -> Option<String> {
+    let is_safe = |c: char| c.is_alphanumeric() || "-_./:=@+%# ".contains(c);
+    let quote = if word.contains([' ', '#']) { "\"" } else { "" };
+    (word.chars().all(is_safe) && !word.starts_with('-')).then(|| format!("{quote}{word}{quote}"))
+}

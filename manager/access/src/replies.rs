@@ -13,6 +13,9 @@ use crate::{
     scope::stack_of_task,
 };
 
+/// The finding that names users and their credentials. Only administrators see it.
+pub const CREDENTIALS_FINDING: &str = "user-credentials";
+
 /// A message that a user receives.
 pub(crate) trait Reply: prost::Message + Default + Clone + 'static {
     /// Removes what the user may not see. Returns whether anything is left to send.
@@ -102,9 +105,12 @@ fn statuses(reply: &mut swarmkit::ListServiceStatusesResponse, scope: &Scope<'_>
 }
 
 fn revisions(reply: &mut skep::ListRevisionsResponse, scope: &Scope<'_>) {
+    let mut seen = Vec::new();
     for revision in &mut reply.revisions {
         let may_deploy = scope.may_for_service(Deploy, &revision.service_id);
-        revision.spec.iter_mut().for_each(|spec| redact::spec(spec, may_deploy));
+        let hidden = revision.spec.as_mut().map(|spec| redact::spec(spec, may_deploy));
+        revision.hidden_version = seen.iter().take_while(|other| **other != hidden).count() as u64;
+        seen.push(hidden);
     }
 }
 
@@ -115,9 +121,12 @@ fn deployment_plan(plan: &mut skep::DeploymentPlan, scope: &Scope<'_>) {
         .deployment
         .as_ref()
         .is_some_and(|deployment| scope.may(Deploy, Some(&deployment.stack)));
-    let specs =
-        plan.services.iter_mut().flat_map(|change| change.old.iter_mut().chain(&mut change.new));
-    specs.for_each(|spec| redact::spec(spec, may_deploy));
+    for change in &mut plan.services {
+        let [old, new] = [&mut change.old, &mut change.new].map(|spec| {
+            spec.as_mut().map(|spec| redact::spec(spec, may_deploy)).unwrap_or_default()
+        });
+        change.has_hidden_changes = old != new;
+    }
     if !may_deploy {
         let payloads = plan
             .payloads
@@ -180,6 +189,7 @@ fn usage(reply: &mut skep::NetworkUsageResponse, scope: &Scope<'_>) {
 /// nothing else.
 fn diagnosis(reply: &mut skep::DiagnoseResponse, scope: &Scope<'_>) {
     reply.managers.clear();
+    reply.findings.retain(|finding| finding.id != CREDENTIALS_FINDING);
     if scope.may(View, None) {
         return;
     }

@@ -16,7 +16,6 @@ use skep_store::{By, Kind, Object};
 use crate::{
     Refusal, Scope,
     operate::scaled_or_restarted,
-    policy::Feature,
     redact,
     scope::{stack_in, stack_of},
     spec::{Checker, container_of},
@@ -307,12 +306,10 @@ fn released(scope: &Scope<'_>, request: &skep::ReleaseSlotsRequest) -> Result<()
                 .ok_or(missing)?
         }
     };
-    if checker.has(Feature::Placement) || request.to_node_id.is_empty() {
+    if request.to_node_id.is_empty() {
         Ok(())
     } else {
-        Err(Refusal::Denied(
-            "choosing a node needs the exception 'placement'; see 'skep stack allow'".to_owned(),
-        ))
+        checker.choice_of_node(&request.service_name)
     }
 }
 
@@ -340,8 +337,8 @@ fn aborted(scope: &Scope<'_>, selector: Option<&skep::CanarySelector>) -> Result
         .try_for_each(|service| rolled_back(scope, &as_written(service.clone())))
 }
 
-/// The networks, secrets and configs of a file. Its services are checked in the plan, where their
-/// references have IDs.
+/// The secrets and configs of a file, and the names of its networks. The rest is checked in the
+/// plan, where references have IDs.
 fn deployment(scope: &Scope<'_>, request: &skep::DeploymentRequest) -> Result<(), Refusal> {
     let stack = request.stack.as_str();
     let Some(Source::File(file)) = &request.source else {
@@ -352,7 +349,7 @@ fn deployment(scope: &Scope<'_>, request: &skep::DeploymentRequest) -> Result<()
     for spec in &file.networks {
         // A network that exists is not changed.
         if declared::<Network>(scope, stack, spec.annotations.as_ref())?.is_none() {
-            checker.network(spec)?;
+            checker.network_owner(spec)?;
         }
     }
     for spec in &file.secrets {

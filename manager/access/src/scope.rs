@@ -10,7 +10,7 @@ use skep_proto::{
 };
 use skep_store::{By, Kind, Object, Tables};
 
-use crate::{Principal, Refusal, policy::Policy};
+use crate::{Principal, Refusal, policy::Policy, principal::ANY_STACK};
 
 /// What replaces the name of an object that the reader may not see.
 const HIDDEN: &str = "(hidden)";
@@ -52,14 +52,16 @@ impl<'s> Scope<'s> {
     ) -> Result<(), Refusal> {
         match stack {
             _ if self.may(permission, stack) => Ok(()),
-            Some(stack) => {
-                Err(self.principal.lacks(permission, &format!(" in stack {}", bare(stack))))
-            }
+            Some(stack) => Err(self.principal.lacks_in(
+                permission,
+                &format!(" in stack {}", bare(stack)),
+                Some(stack),
+            )),
             None => Err(self.principal.lacks(permission, " in all stacks")),
         }
     }
 
-    /// Requires the permission for a stored object, and does not say which stack that belongs to.
+    /// Requires the permission for a stored object. Its stack is named only to who may see it.
     pub(crate) fn require_for(
         &self,
         permission: Permission,
@@ -69,7 +71,8 @@ impl<'s> Scope<'s> {
         if self.may(permission, stack) {
             Ok(())
         } else {
-            Err(self.principal.lacks(permission, &format!(" for this {kind}")))
+            let shown = if self.may(Permission::Discover, stack) { stack } else { Some(ANY_STACK) };
+            Err(self.principal.lacks_in(permission, &format!(" for this {kind}"), shown))
         }
     }
 

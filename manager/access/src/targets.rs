@@ -2,6 +2,7 @@
 
 use skep_objects::names;
 use skep_proto::{
+    roles::Permission,
     skep::{self, canary_selector, deployment_request::Source},
     swarmkit::{
         self, Annotations, Config, Network, Node, Secret, Service, Task, Volume,
@@ -11,8 +12,8 @@ use skep_proto::{
 use skep_store::{By, Object, Tables};
 
 use crate::{
+    Principal, changes, redact,
     scope::{stack_in, stack_of_task},
-    spec::replicas,
 };
 
 /// Objects that are named of a list.
@@ -45,7 +46,7 @@ macro_rules! targets {
 
 targets! {
     swarmkit::CreateServiceRequest: |request, _| annotated(request.spec.as_ref().and_then(|spec| spec.annotations.as_ref()));
-    swarmkit::UpdateServiceRequest: |request, tables| stored::<Service>(tables, &request.service_id).with(&update(tables, request));
+    swarmkit::UpdateServiceRequest: |request, tables| service_update(tables, request, None);
     swarmkit::RemoveServiceRequest: |request, tables| stored::<Service>(tables, &request.service_id);
     swarmkit::RemoveTaskRequest: |request, tables| task(tables, &request.task_id);
     swarmkit::CreateNetworkRequest: |request, _| annotated(request.spec.as_ref().and_then(|spec| spec.annotations.as_ref()));
@@ -59,7 +60,13 @@ targets! {
     swarmkit::CreateVolumeRequest: |request, _| annotated(request.spec.as_ref().and_then(|spec| spec.annotations.as_ref()));
     swarmkit::UpdateVolumeRequest: |request, tables| stored::<Volume>(tables, &request.volume_id);
     swarmkit::RemoveVolumeRequest: |request, tables| stored::<Volume>(tables, &request.volume_id);
-    swarmkit::UpdateNodeRequest: |request, tables| nodes(tables, std::slice::from_ref(&request.node_id));
+    swarmkit::UpdateNodeRequest: |request, tables| nodes(tables, std::slice::from_ref(&request.node_id)).with(&changes::of_node(tables, request));
+    swarmkit::UpdateClusterRequest: |request, tables| named("swarm").with(&changes::of_cluster(tables, request));
+    swarmkit::CreateExtensionRequest: |request, _| annotated(request.annotations.as_ref());
+    swarmkit::RemoveExtensionRequest: |request, tables| stored::<swarmkit::Extension>(tables, &request.extension_id);
+    swarmkit::CreateResourceRequest: |request, _| annotated(request.annotations.as_ref());
+    swarmkit::UpdateResourceRequest: |request, tables| stored::<swarmkit::Resource>(tables, &request.resource_id);
+    swarmkit::RemoveResourceRequest: |request, tables| stored::<swarmkit::Resource>(tables, &request.resource_id);
     swarmkit::RemoveNodeRequest: |request, tables| nodes(tables, std::slice::from_ref(&request.node_id));
     swarmkit::SubscribeLogsRequest: |request, tables| services(tables, &request.selector.clone().unwrap_or_default().service_ids);
     skep::ExplainRequest: |request, tables| explained(tables, request.subject.as_ref());
@@ -83,6 +90,8 @@ targets! {
     skep::ClearDeploymentsRequest: |request, _| stack(&request.stack);
     skep::GetPolicyRequest: |request, _| stack(&request.stack);
     skep::UpdatePolicyRequest: |request, _| policy(request);
+    skep::TransferLeadershipRequest: |request, tables| nodes(tables, std::slice::from_ref(&request.target));
+    skep::SignInRequest: |request, _| named(&request.provider);
     skep::CreateUserRequest: |request, _| named(&request.name);
     skep::RemoveUserRequest: |request, _| named(&request.name);
     skep::AddGrantRequest: |request, _| grant(&request.name, request.grant.as_ref());
@@ -125,17 +134,28 @@ fn stored<T: Object>(tables: &Tables, id_or_name: &str) -> Target {
     found.map_or_else(|| named(id_or_name), |object| annotated(object.annotations()))
 }
 
-/// Describes an update for the audit log.
-fn update(tables: &Tables, request: &swarmkit::UpdateServiceRequest) -> String {
+/// The service of an update, with all that changes. `user` is `None` for root.
+pub(crate) fn service_update(
+    tables: &Tables,
+    request: &swarmkit::UpdateServiceRequest,
+    user: Option<&Principal>,
+) -> Target {
+    let target = stored::<Service>(tables, &request.service_id);
     let old =
-        tables.get_text::<Service>(&request.service_id).and_then(|service| service.spec.as_ref());
-    let restarts = |spec: &swarmkit::ServiceSpec| spec.task.as_ref().map(|task| task.force_update);
-    match old.zip(request.spec.as_ref()) {
+        tables.get_text::<Service>(&request.service_id).and_then(|service| service.spec.clone());
+    let detail = match old.zip(request.spec.as_ref()) {
         _ if request.rollback() == Rollback::Previous => "rollback".to_owned(),
-        Some((old, new)) if replicas(old) != replicas(new) => format!("{} replicas", replicas(new)),
-        Some((old, new)) if restarts(old) != restarts(new) => "restart".to_owned(),
-        _ => String::new(),
-    }
+        Some((mut old, new)) => {
+            if user.is_some_and(|user| {
+                !user.may(Permission::Deploy, stack_in(old.annotations.as_ref()))
+            }) {
+                redact::spec(&mut old, false);
+            }
+            changes::of_service(old, new)
+        }
+        None => String::new(),
+    };
+    target.with(&detail)
 }
 
 fn task(tables: &Tables, id: &str) -> Target {
@@ -151,15 +171,7 @@ fn task(tables: &Tables, id: &str) -> Target {
 
 /// Of a command only the program: its arguments may be secret.
 fn container(tables: &Tables, call: &skep::ContainerCall) -> Target {
-    let path = || {
-        let encoded = call
-            .query
-            .split('&')
-            .find_map(|pair| pair.strip_prefix("path="))
-            .unwrap_or_default()
-            .replace('+', " ");
-        percent_encoding::percent_decode_str(&encoded).decode_utf8_lossy().into_owned()
-    };
+    let path = || skep_client::query::parameter(&call.query, "path").unwrap_or_default();
     let detail = match call.operation() {
         skep::ContainerOperation::GetArchive => format!("from {}", path()),
         skep::ContainerOperation::PutArchive => format!("to {}", path()),

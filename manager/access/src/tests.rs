@@ -45,7 +45,7 @@ async fn an_unreadable_policy_refuses_a_spec_that_needs_no_exception() {
         let spec = ServiceSpec { annotations: Some(annotations), ..Default::default() };
         let check = || Checker::new(&store.view(), "shop").service(None, &spec);
         assert_eq!(check(), Ok(()));
-        let policy = StackPolicy { stack: "shop".into(), exceptions: Vec::new() };
+        let policy = StackPolicy { stack: "shop".into(), ..Default::default() };
         store.update(|tx| store_unreadable(tx, &policy, flaw)).await.unwrap();
         assert!(check().unwrap_err().to_string().contains("cannot read the stack's policy"));
     }

@@ -112,6 +112,7 @@ fn current(
         has_worked: has_worked(tables, service, now.into()),
         author: last.map(|last| last.replaced_by.clone()).unwrap_or_default(),
         replaced_by: String::new(),
+        hidden_version: 0,
     }
 }
 

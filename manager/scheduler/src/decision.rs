@@ -12,7 +12,7 @@ use skep_proto::{
     sticky::{pin, pinned_node},
     swarmkit::{GenericResource, Node, Service, Task, TaskState, TaskStatus},
 };
-use skep_resources::RecordError;
+use skep_resources::{RecordError, blocked};
 use skep_store::{Object, StoreError, Tx};
 
 use crate::placement::node_accepts_tasks;
@@ -61,7 +61,7 @@ pub enum Outcome {
     Written,
     /// The task was pinned to another node instead, which its sticky slot has got meanwhile.
     Pinned,
-    /// The task stays pending instead, because the record of its sticky slot cannot be read.
+    /// The task stays pending instead: it is blocked, or its sticky slot cannot be read.
     Held,
 }
 
@@ -107,6 +107,10 @@ impl Decision {
                 });
                 if !unchanged || pinned_node(task).is_some_and(|pinned| pinned != *node) {
                     return Err(stale());
+                }
+                if let Some(reason) = blocked::reason(tx, task) {
+                    explain_wait(tx, id, &reason)?;
+                    return Ok(Outcome::Held);
                 }
                 let service = tx
                     .get_text::<Service>(&task.service_id)
@@ -174,9 +178,10 @@ fn explain_wait(tx: &mut Tx, id: TaskId, text: &str) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Whether the task waits because the record of its sticky slot cannot be read.
+/// Whether the task waits for something other than a suitable node.
 pub fn is_held(task: &Task) -> bool {
-    is_wanted(task) && status_error(task).starts_with(NODE_UNKNOWN)
+    let causes = [NODE_UNKNOWN, blocked::NOT_ALLOWED];
+    is_wanted(task) && causes.iter().any(|cause| status_error(task).starts_with(cause))
 }
 
 fn status_error(task: &Task) -> &str {

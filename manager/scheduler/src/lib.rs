@@ -34,7 +34,7 @@ mod tests;
 use std::time::Duration;
 
 use skep_ca::Clock;
-use skep_proto::swarmkit::Task;
+use skep_proto::{skep::BlockedSpecs, swarmkit::Task};
 use skep_store::{Kind, Lagged, Selector, Store, UpdateError, View, Watcher};
 use tokio::{task::JoinSet, time::sleep};
 
@@ -61,10 +61,18 @@ type Written = Vec<(Decision, Result<decision::Outcome, UpdateError<decision::Wr
 /// the store.
 pub async fn run(store: Store, clock: Clock) {
     loop {
+        let (_, mut blocked) =
+            store.watch(Selector::any([skep_resources::select::<BlockedSpecs>(&[""; 0])]));
         let (view, watcher) = store.watch(Selector::kinds(&[Kind::Node, Kind::Task]));
         let Some(state) = load(view, clock.clone()).await else { continue };
         let scheduler = Scheduler { store: store.clone(), clock: clock.clone(), state };
-        match scheduler.work(watcher).await {
+        let stopped = tokio::select! {
+            biased;
+            // Tasks that were set aside may be allowed now.
+            _ = blocked.next() => continue,
+            stopped = scheduler.work(watcher) => stopped,
+        };
+        match stopped {
             Stopped::Lagged => tracing::info!("event watcher lagged; restarting the scheduler"),
             Stopped::Refused => sleep(RETRY_DELAY).await,
         }

@@ -64,6 +64,12 @@ pub fn set_cronjob_status(tables: &Tables, service: &mut Service) {
     service.job_status = is_obeyed.then(|| service.job_status.unwrap_or_default());
 }
 
+/// The tasks of a run, if the spec is one of swarm-cronjob.
+pub fn cronjob_replicas(spec: &ServiceSpec) -> u64 {
+    let replicas = labels::text(spec, CRONJOB_REPLICAS).and_then(|text| text.parse().ok());
+    replicas.unwrap_or(1_u64).clamp(1, CRONJOB_REPLICAS_MAX)
+}
+
 /// The service as managers run it: one of swarm-cronjob as a job, any other as it is.
 pub fn as_job(service: &Arc<Service>) -> Arc<Service> {
     if is_job(service) || !is_scheduled(service) {
@@ -71,8 +77,7 @@ pub fn as_job(service: &Arc<Service>) -> Arc<Service> {
     }
     let mut job = Service::clone(service);
     let spec = job.spec.get_or_insert_default();
-    let replicas = labels::text(spec, CRONJOB_REPLICAS).and_then(|text| text.parse().ok());
-    let replicas = replicas.unwrap_or(1_u64).clamp(1, CRONJOB_REPLICAS_MAX);
+    let replicas = cronjob_replicas(spec);
     spec.update = None;
     // The label keeps the service scheduled.
     spec.annotations.get_or_insert_default().labels.insert(labels::CRON.to_owned(), String::new());

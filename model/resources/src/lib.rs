@@ -12,6 +12,7 @@
 #![forbid(unsafe_code)]
 
 pub mod autoscaling;
+pub mod blocked;
 pub mod canary;
 pub mod deployment;
 pub mod job_schedule;
@@ -37,8 +38,8 @@ pub trait Typed: prost::Message + Default {
     const KIND: &'static str;
     /// The full name of the message.
     const MESSAGE: &'static str;
-    /// Increase it with each new field. Decoding drops unknown fields, so an object of a higher
-    /// version is neither read nor replaced.
+    /// Increase it with each new field that must not be lost. Decoding drops unknown fields, so an
+    /// object of a higher version is neither read nor replaced.
     const VERSION: u32;
 
     /// What identifies the object among those of its kind. The first elements select groups in

@@ -65,7 +65,7 @@ pub fn is_enabled(tables: &Tables) -> bool {
 
 /// The policy of a stack; an empty one if none is stored.
 pub fn policy(tables: &Tables, stack: &str) -> Result<StackPolicy, ReadError> {
-    let empty = || StackPolicy { stack: stack.to_owned(), exceptions: Vec::new() };
+    let empty = || StackPolicy { stack: stack.to_owned(), ..Default::default() };
     Ok(get(tables, &[stack])?.unwrap_or_else(empty))
 }
 

@@ -65,6 +65,7 @@ pub static METHODS: &[Method] = &[
     Method { path: "/docker.swarmkit.v1.ResourceAllocator/DetachNetwork", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: true, manager: true } },
     Method { path: "/docker.swarmkit.v1.Watch/Watch", client_streaming: false, server_streaming: true, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Audit/ListAuditRecords", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
+    Method { path: "/skep.v1.Authentication/GetDeviceCode", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Authentication/GetIdentity", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Authentication/GetSignInOptions", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Authentication/GetSignInUrl", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },

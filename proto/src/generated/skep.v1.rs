@@ -2094,6 +2094,23 @@ pub struct Deployment {
     /// Whether each spec must pass the policy of the stack, because the author is no administrator.
     #[prost(bool, tag = "24")]
     pub is_restricted: bool,
+    /// Not set for root. Older managers may drop it.
+    #[prost(message, optional, tag = "25")]
+    pub submitter: ::core::option::Option<Submitter>,
+}
+/// The rights by which a deployment runs. It is cancelled when they are revoked.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Submitter {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// The ID of the credential.
+    #[prost(string, tag = "2")]
+    pub credential: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "3")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether it needs only the permission to operate.
+    #[prost(bool, tag = "4")]
+    pub is_rollback: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -2222,6 +2239,9 @@ pub struct ServiceChange {
     pub old: ::core::option::Option<super::super::docker::swarmkit::v1::ServiceSpec>,
     #[prost(message, optional, tag = "4")]
     pub new: ::core::option::Option<super::super::docker::swarmkit::v1::ServiceSpec>,
+    /// Whether the specs differ in parts that the caller may not see.
+    #[prost(bool, tag = "5")]
+    pub has_hidden_changes: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WaitDeploymentRequest {
@@ -4511,6 +4531,28 @@ pub struct StackPolicy {
     /// Such as "bind=/srv/shop" or "placement".
     #[prost(string, repeated, tag = "2")]
     pub exceptions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only in the reply to an update: what the administrator should know about it.
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The specs of a stack that get no new tasks, because an exception was withdrawn. Stored as a resource.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BlockedSpecs {
+    #[prost(string, tag = "1")]
+    pub stack: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub specs: ::prost::alloc::vec::Vec<BlockedSpec>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BlockedSpec {
+    #[prost(string, tag = "1")]
+    pub service_id: ::prost::alloc::string::String,
+    /// SHA-256 of what the spec gives a container.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub digest: ::prost::bytes::Bytes,
+    /// The withdrawn exceptions that it needs.
+    #[prost(string, repeated, tag = "3")]
+    pub exceptions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// An OpenID Connect provider. Stored as a resource.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4539,6 +4581,17 @@ pub struct IdentityProvider {
     /// Whether people can sign in with a browser. The provider of a CI system only issues ID tokens.
     #[prost(bool, tag = "9")]
     pub is_interactive: bool,
+    /// For a new leader during an outage. Replies omit it, and older managers may drop it.
+    #[prost(message, optional, tag = "10")]
+    pub known_keys: ::core::option::Option<ProviderKeys>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProviderKeys {
+    /// A JSON list of public keys.
+    #[prost(string, tag = "1")]
+    pub json: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub fetched_at: ::core::option::Option<::prost_types::Timestamp>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateUserRequest {
@@ -4559,8 +4612,12 @@ pub struct RemoveUserRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoveUserResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveUserResponse {
+    /// A sentence for each deployment that was cancelled with it.
+    #[prost(string, repeated, tag = "1")]
+    pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddGrantRequest {
     #[prost(string, tag = "1")]
@@ -4581,8 +4638,12 @@ pub struct RemoveGrantRequest {
     #[prost(message, optional, tag = "2")]
     pub grant: ::core::option::Option<Grant>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoveGrantResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveGrantResponse {
+    /// A sentence for each deployment that was cancelled with it.
+    #[prost(string, repeated, tag = "1")]
+    pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateTokenRequest {
     #[prost(string, tag = "1")]
@@ -4632,8 +4693,12 @@ pub struct RemoveCredentialRequest {
     #[prost(string, tag = "2")]
     pub id: ::prost::alloc::string::String,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoveCredentialResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveCredentialResponse {
+    /// A sentence for each deployment that was cancelled with it.
+    #[prost(string, repeated, tag = "1")]
+    pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetPolicyRequest {
     #[prost(string, tag = "1")]
@@ -4667,8 +4732,12 @@ pub struct RemoveProviderRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoveProviderResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveProviderResponse {
+    /// A sentence for each deployment that was cancelled with it.
+    #[prost(string, repeated, tag = "1")]
+    pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetSignInOptionsRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4699,7 +4768,29 @@ pub struct GetSignInUrlResponse {
     #[prost(string, tag = "1")]
     pub url: ::prost::alloc::string::String,
 }
-/// Has either an ID token, or all other fields.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetDeviceCodeRequest {
+    #[prost(string, tag = "1")]
+    pub provider: ::prost::alloc::string::String,
+    /// PKCE, by the method S256.
+    #[prost(string, tag = "2")]
+    pub code_challenge: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct GetDeviceCodeResponse {
+    #[prost(string, tag = "1")]
+    pub device_code: ::prost::alloc::string::String,
+    /// What the person enters at the URL.
+    #[prost(string, tag = "2")]
+    pub user_code: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub url: ::prost::alloc::string::String,
+    /// The shortest time between two calls of SignIn.
+    #[prost(uint64, tag = "4")]
+    pub interval_seconds: u64,
+}
+/// Has an ID token, or a provider with one of the two codes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct SignInRequest {
@@ -4715,6 +4806,9 @@ pub struct SignInRequest {
     pub redirect_uri: ::prost::alloc::string::String,
     #[prost(string, tag = "6")]
     pub nonce: ::prost::alloc::string::String,
+    /// Until the person has signed in, the call fails with the message "authorization_pending" or "slow_down".
+    #[prost(string, tag = "7")]
+    pub device_code: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -4750,6 +4844,9 @@ pub struct GetIdentityResponse {
     /// host:port of all managers.
     #[prost(string, repeated, tag = "4")]
     pub managers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The registries on loopback and link-local addresses that managers ask for this user, as HOST\[:PORT\].
+    #[prost(string, repeated, tag = "5")]
+    pub local_registries: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -5106,6 +5203,8 @@ crate::grpc::impl_wire!(GetSignInOptionsRequest);
 crate::grpc::impl_wire!(GetSignInOptionsResponse);
 crate::grpc::impl_wire!(GetSignInUrlRequest);
 crate::grpc::impl_wire!(GetSignInUrlResponse);
+crate::grpc::impl_wire!(GetDeviceCodeRequest);
+crate::grpc::impl_wire!(GetDeviceCodeResponse);
 crate::grpc::impl_wire!(SignInRequest);
 crate::grpc::impl_wire!(SignInResponse);
 crate::grpc::impl_wire!(RecordSignInRequest);
@@ -5150,7 +5249,16 @@ pub mod authentication_client {
                 .unary("/skep.v1.Authentication/GetSignInUrl", request.into_request())
                 .await
         }
-        /// Exchanges an authorization code or an ID token for a token of this swarm.
+        /// Begins a sign-in that a person completes on another device.
+        pub async fn get_device_code(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetDeviceCodeRequest>,
+        ) -> Result<tonic::Response<super::GetDeviceCodeResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Authentication/GetDeviceCode", request.into_request())
+                .await
+        }
+        /// Exchanges an authorization code, a device code or an ID token for a token of this swarm.
         pub async fn sign_in(
             &mut self,
             request: impl tonic::IntoRequest<super::SignInRequest>,
@@ -5205,7 +5313,12 @@ pub mod authentication_server {
             &self,
             request: tonic::Request<super::GetSignInUrlRequest>,
         ) -> Result<tonic::Response<super::GetSignInUrlResponse>, tonic::Status>;
-        /// Exchanges an authorization code or an ID token for a token of this swarm.
+        /// Begins a sign-in that a person completes on another device.
+        async fn get_device_code(
+            &self,
+            request: tonic::Request<super::GetDeviceCodeRequest>,
+        ) -> Result<tonic::Response<super::GetDeviceCodeResponse>, tonic::Status>;
+        /// Exchanges an authorization code, a device code or an ID token for a token of this swarm.
         async fn sign_in(
             &self,
             request: tonic::Request<super::SignInRequest>,
@@ -5257,6 +5370,13 @@ pub mod authentication_server {
                         .unary(
                             request,
                             |service, call| T::get_sign_in_url(service, call),
+                        )
+                }
+                "/skep.v1.Authentication/GetDeviceCode" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::get_device_code(service, call),
                         )
                 }
                 "/skep.v1.Authentication/SignIn" => {
@@ -5336,6 +5456,9 @@ pub struct ServiceRevision {
     /// The author of the next revision. A revision 0 is stored only for this field.
     #[prost(string, tag = "8")]
     pub replaced_by: ::prost::alloc::string::String,
+    /// Only in replies: the same for revisions that do not differ in the parts which the caller may not see.
+    #[prost(uint64, tag = "9")]
+    pub hidden_version: u64,
 }
 /// What a scheduled job has done.
 #[derive(Clone, PartialEq, ::prost::Message)]

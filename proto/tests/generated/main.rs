@@ -83,6 +83,7 @@ const SECRETS: &[&str] = &[
     ".skep.v1.GetKeysResponse",
     ".skep.v1.RestoreBackupRequest",
     ".skep.v1.UserAuthority",
+    ".skep.v1.GetDeviceCodeResponse",
     ".skep.v1.IdentityProvider",
     ".skep.v1.CreateTokenResponse",
     ".skep.v1.CreateCertificateResponse",

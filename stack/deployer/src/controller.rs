@@ -112,6 +112,11 @@ impl Controller {
         rollout.is_replaceable(now).then_some(*number)
     }
 
+    /// The number of the deployment that the last step was for.
+    pub fn number(&self) -> Option<u64> {
+        self.running.as_ref().map(|Running { id: (number, _), .. }| *number)
+    }
+
     /// The author of the deployment that the last step was for.
     pub fn author(&self) -> Author {
         self.running.as_ref().map(|running| running.author.clone()).unwrap_or_default()

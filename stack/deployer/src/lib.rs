@@ -29,8 +29,10 @@ mod write;
 
 pub use controller::{Controller, Now};
 pub use fingerprint::FINGERPRINT_LABEL;
-pub use maintain::{Cancellation, cancel, clear, migrate, remove_stale, remove_unused_parts};
-pub use plan::{Author, Plan, plan, plan_for};
+pub use maintain::{
+    Cancellation, cancel, cancel_one, clear, migrate, remove_stale, remove_unused_parts,
+};
+pub use plan::{Author, Plan, plan, plan_for, plan_submitted};
 pub use rollout::describe;
 pub use swarm::{Swarm, stack_of};
 pub use write::Write;

@@ -30,16 +30,25 @@ pub struct Cancellation {
 pub fn cancel(tables: &Tables, stack: &str, now: Timestamp) -> Result<Cancellation, Refused> {
     let (mut numbers, mut writes) = (Vec::new(), Vec::new());
     // The queued ones first, or the next would start.
-    for mut deployment in deployments(tables, stack)?.into_iter().filter(is_unfinished).rev() {
-        finished(&mut deployment, DeploymentState::Cancelled, "it was cancelled".into(), now);
+    for deployment in deployments(tables, stack)?.into_iter().filter(is_unfinished).rev() {
         numbers.insert(0, deployment.number);
-        writes.push(Write::Resource(skep_resources::put(tables, &deployment)?));
-        writes.extend(
-            Packed::read(tables, &deployment)
-                .and_then(|packed| configs::relabel(tables, &deployment, &packed)),
-        );
+        writes.extend(cancel_one(tables, deployment, "it was cancelled", now)?);
     }
     Ok(Cancellation { numbers, writes })
+}
+
+/// The writes that cancel an unfinished deployment.
+pub fn cancel_one(
+    tables: &Tables,
+    mut deployment: Deployment,
+    why: &str,
+    now: Timestamp,
+) -> Result<Vec<Write>, Refused> {
+    finished(&mut deployment, DeploymentState::Cancelled, why.to_owned(), now);
+    let record = Write::Resource(skep_resources::put(tables, &deployment)?);
+    let copy = Packed::read(tables, &deployment)
+        .and_then(|packed| configs::relabel(tables, &deployment, &packed));
+    Ok([record].into_iter().chain(copy).collect())
 }
 
 /// Removes the finished deployments of a stack, and the secrets and configs that only they use.

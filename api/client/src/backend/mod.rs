@@ -11,8 +11,9 @@ use std::{error::Error, fmt, sync::Arc, time::Duration};
 use http::{Request, Response};
 use skep_proto::{
     skep::{
-        containers_client::ContainersClient, daemon_client::DaemonClient,
-        deployments_client::DeploymentsClient, networks_client::NetworksClient,
+        authentication_client::AuthenticationClient, containers_client::ContainersClient,
+        daemon_client::DaemonClient, deployments_client::DeploymentsClient,
+        networks_client::NetworksClient,
     },
     swarmkit::{
         control_client::ControlClient, control_server::Control, logs_client::LogsClient,
@@ -134,6 +135,11 @@ impl Backend {
     /// The daemon's lifecycle. Its calls have no deadline, because a join may take long.
     pub fn daemon(&self) -> DaemonClient<Services> {
         DaemonClient::new(self.services.clone())
+    }
+
+    /// Who the caller is.
+    pub fn authentication(&self) -> AuthenticationClient<Services> {
+        AuthenticationClient::new(self.services.clone())
     }
 
     /// The containers of tasks.

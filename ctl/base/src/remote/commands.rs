@@ -83,14 +83,14 @@ pub struct Logout {}
 
 impl Logout {
     pub async fn run(self, target: &Target, timeout: Duration) -> Result<(), Failure> {
-        let Target::Remote(super::Remote { context: Some(name), .. }) = target else {
+        let Target::Remote(remote @ super::Remote { context: Some(name), .. }) = target else {
             return Err(Failure::Usage(
                 "no context with a login is in use; name one of 'skep context ls' with --context"
                     .to_owned(),
             ));
         };
         let signed_out = async {
-            let connection = target.open(timeout).await?;
+            let connection = remote.open(timeout).await?;
             connection
                 .authentication()
                 .sign_out(connection.request(SignOutRequest {}))

@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// How long a person may take at the provider's page.
-const BROWSER_TIMEOUT: Duration = Duration::from_secs(600);
+pub(super) const BROWSER_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Sign in to a remote swarm, and make it the current context
 ///
@@ -57,6 +57,9 @@ pub struct Login {
     /// Only print the link to the provider
     #[arg(long)]
     no_browser: bool,
+    /// Print a code to enter in a browser on any machine, as over SSH
+    #[arg(long, requires = "provider")]
+    device: bool,
     /// Address of a manager, or several with commas
     #[arg(value_name = "HOST[:PORT]")]
     managers: String,
@@ -139,6 +142,9 @@ impl Login {
         limit: Duration,
     ) -> Result<UserToken, Failure> {
         let connection = managers.connect(Some(ca), limit).await?;
+        if self.device {
+            return super::device::sign_in(&connection, provider).await;
+        }
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, self.callback_port)).await.map_err(
             |error| {
                 Failure::Invalid(format!(
@@ -157,6 +163,9 @@ impl Login {
             .await;
         let url = reply.map_err(Failure::call("sign in"))?.into_inner().url;
         eprintln!("Sign in at {}", one_line(&url));
+        if env::var_os("SSH_CONNECTION").is_some() {
+            eprintln!("If your browser is on another machine, press Ctrl-C and add --device.");
+        }
         if !self.no_browser {
             browser::open(&url);
         }

@@ -5,6 +5,7 @@
 
 pub mod commands;
 pub(crate) mod contexts;
+mod device;
 mod dial;
 pub mod login;
 
@@ -12,15 +13,19 @@ use std::{env, time::Duration};
 
 use skep_ca::users::{CaDigest, UserToken};
 use skep_client::channel::OnBehalfOf;
-use skep_proto::skep::{GetIdentityRequest, GetIdentityResponse, SignInRequest};
+use skep_proto::skep::{GetIdentityRequest, GetIdentityResponse, SignInRequest, SignInResponse};
+use tonic::{Code, Response, Status};
 use zeroize::Zeroizing;
 
 pub use self::dial::address;
 use self::{contexts::Contexts, dial::Managers};
-use crate::{connect::Connection, errors::Failure};
+use crate::{connect::Connection, errors::Failure, target::TOKEN_VARIABLE};
 
 /// Holds the digest of the CA, which an ID token lacks.
 const CA_VARIABLE: &str = "SKEP_CA";
+pub(crate) const JOIN_TOKEN_PREFIX: &str = "SWMTKN-";
+/// The beginning of a JSON object in base64.
+const ID_TOKEN_PREFIX: &str = "eyJ";
 
 /// How a user proves who they are, and by which CA they know the managers.
 #[derive(Clone)]
@@ -33,13 +38,13 @@ impl Credential {
     /// Reads a token of either kind.
     pub fn parse(text: &str, ca: Option<CaDigest>) -> Result<Credential, Failure> {
         let text = text.trim();
-        if text.starts_with("SWMTKN-") {
+        if text.starts_with(JOIN_TOKEN_PREFIX) {
             return Err(Failure::Invalid(
                 "this is a join token for nodes; 'skep user token' creates one for a user"
                     .to_owned(),
             ));
         }
-        if !text.starts_with("eyJ") {
+        if !text.starts_with(ID_TOKEN_PREFIX) {
             return text
                 .parse()
                 .map(Credential::Token)
@@ -88,6 +93,13 @@ impl Remote {
         Ok(Remote { managers: Managers::parse(addresses)?, credential, context: None })
     }
 
+    /// The same swarm, with the text of the token's variable as the credential.
+    pub(crate) fn with_token(&self, text: &str) -> Result<Remote, Failure> {
+        let credential =
+            Credential::parse(text, Some(self.credential.ca())).map_err(invalid_variable)?;
+        Ok(Remote { credential, ..self.clone() })
+    }
+
     /// Connects to the first manager that answers. From it the connection learns of the others.
     pub async fn open(&self, timeout: Duration) -> Result<Connection, Failure> {
         let SignedIn { connection, identity, .. } = self.sign_in(timeout).await?;
@@ -118,13 +130,32 @@ impl Remote {
     }
 }
 
+/// The token for the text of the variable, on a connection that needs no CA.
+pub(crate) async fn token_for_socket(
+    connection: &Connection,
+    text: &str,
+) -> Result<UserToken, Failure> {
+    if text.starts_with(ID_TOKEN_PREFIX) {
+        return exchange(
+            connection,
+            SignInRequest { id_token: text.to_owned(), ..Default::default() },
+        )
+        .await;
+    }
+    text.parse().map_err(invalid_variable)
+}
+
+fn invalid_variable(why: impl std::fmt::Display) -> Failure {
+    Failure::Invalid(format!("{TOKEN_VARIABLE}: {why}"))
+}
+
 /// Exchanges a provider's proof for a token of the swarm.
 async fn exchange(connection: &Connection, request: SignInRequest) -> Result<UserToken, Failure> {
-    let reply = connection
-        .authentication()
-        .sign_in(connection.request(request))
-        .await
-        .map_err(Failure::call("sign in"))?;
+    token_of(connection.authentication().sign_in(connection.request(request)).await)
+}
+
+fn token_of(reply: Result<Response<SignInResponse>, Status>) -> Result<UserToken, Failure> {
+    let reply = reply.map_err(Failure::call("sign in"))?;
     reply
         .get_ref()
         .token
@@ -137,4 +168,17 @@ pub async fn identity(connection: &Connection) -> Result<GetIdentityResponse, Fa
     let reply =
         connection.authentication().get_identity(connection.request(GetIdentityRequest {})).await;
     Ok(reply.map_err(Failure::call("sign in"))?.into_inner())
+}
+
+/// The user, unless it is an administrator. A daemon of a release without users has only those.
+pub async fn restricted_user(
+    connection: &Connection,
+) -> Result<Option<GetIdentityResponse>, Failure> {
+    match identity(connection).await {
+        Err(failure) if failure.code() == Some(Code::Unimplemented) => Ok(None),
+        user => {
+            Ok(Some(user?)
+                .filter(|user| !user.may(skep_proto::roles::Permission::Administer, None)))
+        }
+    }
 }

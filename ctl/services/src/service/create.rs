@@ -67,8 +67,8 @@ impl Create {
     async fn spec(&self, connection: &Connection) -> Result<ServiceSpec, Failure> {
         let lists = self.lists()?;
         let mut spec = self.spec_with(&lists, &lists.look_up(connection).await?)?;
-        if self.registry.is_resolving() {
-            resolve_images([&mut spec]).await;
+        if let Some(requester) = self.registry.requester(connection).await? {
+            resolve_images([&mut spec], &requester).await;
         }
         Ok(spec)
     }

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use skep_proto::swarmkit::{ContainerSpec, ServiceSpec, TaskSpec, task_spec::Runtime};
 use skep_shapes::image::ImageReference;
 
-pub use self::login::Credentials;
-use skep_ctl_base::errors::Failure;
+pub use self::{login::Credentials, lookup::Requester};
+use skep_ctl_base::{connect::Connection, errors::Failure};
 
 use self::lookup::{Lookup, Pinned, look_up};
 
@@ -41,9 +41,15 @@ impl RegistryOptions {
         Ok(())
     }
 
-    /// Whether the image is looked up.
-    pub(crate) fn is_resolving(&self) -> bool {
-        !self.no_resolve_image && is_resolving_by_default()
+    /// For whom the image is looked up; `None` if it is not.
+    pub(crate) async fn requester(
+        &self,
+        connection: &Connection,
+    ) -> Result<Option<Requester>, Failure> {
+        if self.no_resolve_image || !is_resolving_by_default() {
+            return Ok(None);
+        }
+        Requester::of(connection).await
     }
 }
 
@@ -56,9 +62,13 @@ pub fn is_resolving_by_default() -> bool {
 ///
 /// Each image is looked up once. A spec whose lookup fails stays unchanged, and all failures share
 /// one warning.
-pub async fn resolve_images<'s>(specs: impl IntoIterator<Item = &'s mut ServiceSpec>) {
+pub async fn resolve_images<'s>(
+    specs: impl IntoIterator<Item = &'s mut ServiceSpec>,
+    requester: &Requester,
+) {
     let tasks = Vec::from_iter(specs.into_iter().filter_map(|spec| spec.task.as_deref_mut()));
-    let lookups = look_up(tasks.iter().filter_map(|task| image_of(task)).collect()).await;
+    let lookups =
+        look_up(tasks.iter().filter_map(|task| image_of(task)).collect(), requester).await;
     for task in tasks {
         let Some(Ok(pinned)) = image_of(task).and_then(|image| lookups.get(image)) else {
             continue;
@@ -81,8 +91,8 @@ pub struct NewImage {
 
 impl NewImage {
     /// Looks up the image.
-    pub async fn look_up(name: &str) -> NewImage {
-        NewImage { name: name.to_owned(), lookups: look_up([name].into()).await }
+    pub async fn look_up(name: &str, requester: &Requester) -> NewImage {
+        NewImage { name: name.to_owned(), lookups: look_up([name].into(), requester).await }
     }
 
     /// Pins the image in `spec`, which is the edited copy of `current`. Returns a warning if the
@@ -192,7 +202,7 @@ mod tests {
         let image = |n: usize| format!("{}/app-{}", silent[n % 3].local_addr().unwrap(), n % 600);
         let before = Vec::from_iter((0..5000).map(|n| spec(image(n))));
         let (mut specs, start) = (before.clone(), Instant::now());
-        resolve_images(&mut specs).await;
+        resolve_images(&mut specs, &Requester::Owner).await;
         // One timeout for each batch of images would take two minutes.
         assert!(start.elapsed() < Duration::from_secs(20), "{:?}", start.elapsed());
         assert!(specs == before);

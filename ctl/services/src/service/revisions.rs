@@ -13,7 +13,7 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_ctl_operations::{
-    diff::{Difference, differences},
+    diff::{Difference, HIDDEN_CHANGES, differences},
     dry_run,
     task::without_digest,
 };
@@ -79,8 +79,11 @@ fn row(revision: &ServiceRevision, before: Option<&ServiceRevision>, is_table: b
         (None, _) => String::new(),
         (Some(old), Some(new)) => {
             let found = compared(old, new);
-            let fields: BTreeSet<&str> =
+            let mut fields: BTreeSet<&str> =
                 found.iter().map(|difference| short_name(difference.field())).collect();
+            if before.is_some_and(|before| before.hidden_version != revision.hidden_version) {
+                fields.insert("(hidden)");
+            }
             shortened(&Vec::from_iter(fields))
         }
     };
@@ -123,7 +126,11 @@ impl Diff {
         };
         let found =
             compared(spec_of(&revisions, &service, from)?, spec_of(&revisions, &service, to)?);
-        if found.is_empty() {
+        let hidden =
+            |number| Some(revisions.iter().find(|own| own.number == number)?.hidden_version);
+        if hidden(from) != hidden(to) {
+            session.output.line(HIDDEN_CHANGES)?;
+        } else if found.is_empty() {
             session.output.line("No changes.")?;
         }
         found.iter().try_for_each(|difference| session.output.line(difference.line()))

@@ -103,8 +103,8 @@ impl Update {
             let Update { wait, dry_run, service, .. } = self;
             return RollBack { to: None, wait, dry_run, service }.run(session).await;
         }
-        let image = match &self.image {
-            Some(name) if self.registry.is_resolving() => Some(NewImage::look_up(name).await),
+        let image = match (&self.image, self.registry.requester(&connection).await?) {
+            (Some(name), Some(requester)) => Some(NewImage::look_up(name, &requester).await),
             _ => None,
         };
         // An update is edited again after a version conflict.

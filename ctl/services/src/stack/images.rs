@@ -9,7 +9,9 @@ use skep_proto::swarmkit::{Platform, ServiceSpec};
 use skep_stack::Objects;
 
 use super::list::services;
-use crate::service::registry::{Credentials, image_of, is_resolving_by_default, resolve_images};
+use crate::service::registry::{
+    Credentials, Requester, image_of, is_resolving_by_default, resolve_images,
+};
 
 /// The image of a service as its file has it. Docker's clients set the same label.
 const IMAGE_LABEL: &str = "com.docker.stack.image";
@@ -52,7 +54,7 @@ pub async fn resolve(
             specs.push((spec, live));
         }
     }
-    resolve_images(specs.iter_mut().map(|(spec, _)| &mut **spec)).await;
+    resolve_images(specs.iter_mut().map(|(spec, _)| &mut **spec), &Requester::Owner).await;
     for (spec, live) in specs {
         live.inspect(|live| keep_equivalent_platforms(spec, live));
     }

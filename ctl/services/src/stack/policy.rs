@@ -1,6 +1,10 @@
 //! `skep stack allow` and `disallow`.
 
-use skep_ctl_base::{errors::Failure, name_arg::NameArg, session::Session};
+use skep_ctl_base::{
+    errors::{Failure, one_line},
+    name_arg::NameArg,
+    session::Session,
+};
 use skep_proto::skep::{GetPolicyRequest, UpdatePolicyRequest};
 
 /// Let the deployers of a stack use more than the defaults, or list what they may
@@ -8,7 +12,7 @@ use skep_proto::skep::{GetPolicyRequest, UpdatePolicyRequest};
 /// Exceptions: bind=PATH, bind=PATH:ro, network=NAME, secret=NAME, config=NAME, volume=NAME,
 /// port=PORT, port=FIRST-LAST, host=NAME, capability=NAME, image=REPOSITORY, replicas=NUMBER,
 /// cpus=NUMBER, memory=SIZE, placement, sysctls, devices, log-drivers, subnets, aliases,
-/// proxy-labels, queries, discovery.
+/// proxy-labels, queries, discovery, registry=HOST:PORT.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example:\n  skep stack allow shop network=proxy host=shop.example.org bind=/srv/shop"
@@ -22,7 +26,7 @@ pub struct Allow {
     exceptions: Vec<String>,
 }
 
-/// Remove exceptions of a stack; its running services do not change
+/// Remove exceptions of a stack; running tasks stay, but no new ones that need them start
 #[derive(Debug, clap::Args)]
 pub struct Disallow {
     /// Name of the stack
@@ -69,5 +73,7 @@ async fn update(mut session: Session, request: UpdatePolicyRequest) -> Result<()
             .await
             .map_err(Failure::call("change the exceptions"))
     };
-    policy?.into_inner().exceptions.iter().try_for_each(|exception| session.output.line(exception))
+    let policy = policy?.into_inner();
+    policy.warnings.iter().for_each(|warning| eprintln!("Warning: {}", one_line(warning)));
+    policy.exceptions.iter().try_for_each(|exception| session.output.line(exception))
 }

@@ -9,7 +9,7 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_ctl_operations::{
-    diff::{Difference, differences},
+    diff::{Difference, HIDDEN_CHANGES, differences},
     directory::directory,
     plan,
 };
@@ -144,12 +144,16 @@ fn show_service(session: &mut Session, change: &ServiceChange) -> Result<(), Fai
     let found = differences(&fields(change.old.as_ref()), &fields(change.new.as_ref()));
     let name = match change.action() {
         ChangeAction::Replace => format!("{}: removed and created again", change.name),
-        ChangeAction::Update if change.old == change.new => {
+        ChangeAction::Update if change.old == change.new && !change.has_hidden_changes => {
             format!("{}: another attempt, or new credentials", change.name)
         }
         _ => change.name.clone(),
     };
-    block(session, change.action(), "service", &name, &found)
+    block(session, change.action(), "service", &name, &found)?;
+    if change.has_hidden_changes {
+        session.output.line(format!("    {HIDDEN_CHANGES}"))?;
+    }
+    Ok(())
 }
 
 /// Prints where the tasks of a service would go. Returns whether the daemon can tell.

@@ -2,10 +2,10 @@
 
 use clap::ValueEnum;
 use skep_ctl_base::{errors::Failure, session::Session};
-use skep_ctl_operations::cluster::{cluster, update_cluster};
+use skep_ctl_operations::cluster::update_cluster;
 use skep_proto::{
     skep::{GetKeysRequest, GetStatusRequest},
-    swarmkit::KeyRotation,
+    swarmkit::{JoinTokens, KeyRotation},
 };
 
 /// Print the join command, and rotate the token
@@ -42,20 +42,16 @@ impl JoinToken {
                 ("manager", KeyRotation { manager_join_token: true, ..KeyRotation::default() })
             }
         };
-        // The reply to the rotation holds the new token; this manager's own copy may lag behind the
-        // leader's.
-        let cluster = if self.rotate {
-            update_cluster(connection, rotation, |_| {}).await?
+        let doing = "read the join tokens";
+        // The audit log has both calls.
+        let tokens = if self.rotate {
+            let cluster = update_cluster(connection, rotation, |_| {}).await?;
+            let missing = Failure::Incomplete { doing: doing.into(), missing: "join tokens" };
+            cluster.root_ca.and_then(|ca| ca.join_tokens).ok_or(missing)?
         } else {
-            cluster(connection).await?
-        };
-        let tokens = cluster.root_ca.and_then(|ca| ca.join_tokens);
-        let missing =
-            || Failure::Incomplete { doing: "read the join tokens".into(), missing: "join tokens" };
-        let Some(tokens) = tokens else {
-            // Other users than administrators get the cluster without them. This call says so.
             let keys = connection.daemon().get_keys(connection.request(GetKeysRequest {})).await;
-            return Err(keys.err().map_or_else(missing, Failure::call("read the join tokens")));
+            let keys = keys.map_err(Failure::call(doing))?.into_inner();
+            JoinTokens { worker: keys.worker_join_token, manager: keys.manager_join_token }
         };
         let token = if self.role == Role::Worker { tokens.worker } else { tokens.manager };
         if self.quiet {

@@ -7,7 +7,7 @@ mod provider;
 use serde_json::{Value, json};
 use skep_ctl_base::{
     connect::Connection,
-    errors::Failure,
+    errors::{Failure, one_line},
     output::{Column, InspectOptions, ListOptions, column},
     remote::commands::{grants_json, grants_text},
     session::Session,
@@ -45,7 +45,7 @@ pub enum Command {
         stack: Option<String>,
         /// Name of a user, PROVIDER:GROUP, or PROVIDER/USER
         name: String,
-        /// One of discovery, viewer, log-reader, operator, deployer and admin
+        /// One of discovery, viewer, log-reader, debugger, operator, deployer and admin
         role: Role,
     },
     /// Show the grants and credentials of users
@@ -148,7 +148,10 @@ pub async fn run(command: Command, mut session: Session) -> Result<(), Failure> 
                     .remove_user(connection.request(RemoveUserRequest { name: name.clone() }))
                     .await
                 {
-                    Ok(_) => output.line(name)?,
+                    Ok(reply) => {
+                        print_notes(&reply.get_ref().notes);
+                        output.line(name)?;
+                    }
                     Err(status) => failures.push(Failure::call("remove the user")(status)),
                 }
             }
@@ -166,7 +169,11 @@ impl Revoke {
                     let request =
                         connection.request(RemoveGrantRequest { name, grant: Some(grant.clone()) });
                     (
-                        connection.users().remove_grant(request).await.map(drop),
+                        connection
+                            .users()
+                            .remove_grant(request)
+                            .await
+                            .map(|reply| reply.into_inner().notes),
                         format!("is no longer {}", spelled_out(&grant)),
                     )
                 }
@@ -175,14 +182,23 @@ impl Revoke {
                     let request =
                         connection.request(RemoveCredentialRequest { name, id: id.clone() });
                     (
-                        connection.users().remove_credential(request).await.map(drop),
+                        connection
+                            .users()
+                            .remove_credential(request)
+                            .await
+                            .map(|reply| reply.into_inner().notes),
                         format!("no longer has credential {id}"),
                     )
                 }
             };
-        revoked.map_err(Failure::call("revoke it"))?;
+        print_notes(&revoked.map_err(Failure::call("revoke it"))?);
         session.output.line(format!("{} {what}.", self.name))
     }
+}
+
+/// Says what has ended with a revocation.
+fn print_notes(notes: &[String]) {
+    notes.iter().for_each(|note| eprintln!("Warning: {}", one_line(note)));
 }
 
 fn spelled_out(grant: &Grant) -> String {

@@ -100,11 +100,12 @@ pub async fn run(command: Command, mut session: Session) -> Result<(), Failure> 
         }
         Command::Rm { name } => {
             let request = connection.request(RemoveProviderRequest { name: name.clone() });
-            connection
+            let reply = connection
                 .users()
                 .remove_provider(request)
                 .await
                 .map_err(Failure::call("remove the provider"))?;
+            super::print_notes(&reply.get_ref().notes);
             output.line(name)
         }
     }
@@ -132,6 +133,7 @@ impl Add {
                 .map(|pem| pem.to_vec().into())
                 .unwrap_or_default(),
             is_interactive: !self.ci,
+            known_keys: None,
         })
     }
 }

@@ -25,7 +25,7 @@ use crate::{
     check::{constraints::lift_workers_only, findings, severity_word, socket_mounts},
     describe,
     inventory::Inventory,
-    lost_features::lost_features,
+    lost_features::{lost_access, lost_features},
     observe::{Kind, Local, SwarmView},
     plan::{Direction, Goal, Phase, Step, WaitCondition},
     record::{Record, RecordFile, StockManager, Wish},
@@ -108,7 +108,7 @@ impl Runner {
         Ok(self.bounds.last != Some(Phase::Check))
     }
 
-    /// Names the services that lose a feature with stock managers.
+    /// Names the services and users that lose a feature with stock managers.
     pub(super) async fn warn_of_lost_features(&mut self) -> Result<(), Failure> {
         let inventory = loop {
             match Inventory::gather(&self.session.connection).await {
@@ -116,7 +116,12 @@ impl Runner {
                 Err(failure) => self.handle_failure(&failure).await?,
             }
         };
-        for lost in lost_features(&inventory.cluster, &inventory.services) {
+        let connection = &self.session.connection;
+        // A warning must not stop the way back.
+        let users = connection.users().list_users(connection.request(Default::default())).await;
+        let access = users.ok().and_then(|reply| lost_access(&reply.get_ref().users));
+        for lost in lost_features(&inventory.cluster, &inventory.services).into_iter().chain(access)
+        {
             eprintln!("Warning: {}", one_line(&lost));
         }
         Ok(())

@@ -32,7 +32,7 @@ volumes:
 /// Runs commands on the control socket, or with `NAME: ` before them as a remote user. Each must
 /// print the text, or with a leading `!` must not.
 #[track_caller]
-fn check(daemon: &Daemon, steps: &[(&str, &str)]) {
+pub(super) fn check(daemon: &Daemon, steps: &[(&str, &str)]) {
     for (line, expected) in steps {
         let command = match line.split_once(": ") {
             Some((user, command)) => {
@@ -48,7 +48,7 @@ fn check(daemon: &Daemon, steps: &[(&str, &str)]) {
     }
 }
 
-fn with_users() -> Daemon {
+pub(super) fn with_users() -> Daemon {
     let daemon = Daemon::with_workers(2);
     daemon.write("shop.yml", STACK);
     let create = "for role in viewer operator deployer; do skep user create $role; skep user grant $role $role --stack shop; skep user token $role > $role; done";
@@ -76,6 +76,10 @@ fn each_role_does_its_work_and_is_named_as_the_author() {
             ("deployer: TAG=2 skep stack deploy -c shop.yml shop", "exit 0"),
             ("deployer: skep service update --detach --env-add A=b shop_web", "exit 0"),
             ("viewer: skep service inspect shop_web", "!hunter2"),
+            ("viewer: skep service diff shop_web", "~ (hidden)"),
+            ("viewer: skep service diff shop_web 1 2", "!hidden"),
+            ("operator: skep stack diff shop", "~ (hidden)"),
+            ("viewer: skep service rm shop_web", "'skep user grant viewer deployer --stack shop'"),
             ("viewer: skep service scale shop_web=2", "lacks the permission 'operate'"),
             ("viewer: skep service logs shop_web", "lacks the permission 'logs'"),
             ("viewer: skep stack history --format author shop", "deployer\ndeployer\n"),
@@ -113,6 +117,10 @@ fn each_role_does_its_work_and_is_named_as_the_author() {
                 "skep audit --stack shop --format '{{.User}} {{.Action}} {{.Object}} {{.Result}}'",
                 "operator RestoreRevision shop_web (revision 2) ok",
             ),
+            ("skep audit --user deployer --format object", "shop_web (Env)\n"),
+            ("skep audit --user operator --format object", "shop_web (restart)\n"),
+            ("skep audit --user viewer --refused --format object", "shop_web (2 replicas)\n"),
+            ("skep swarm join-token -q worker && skep audit --limit 1", "GetKeys"),
             ("cat skep-dev-*/manager-1/state/audit/*", "!hunter2"),
             ("cat skep-dev-*/manager-1/state/audit/*", "!SKEPTKN"),
         ],
@@ -170,6 +178,7 @@ fn a_login_is_a_context() {
             ("stat -c %a .config/skep/contexts.json", "600"),
             ("skep whoami", "root"),
             ("unset SKEP_SOCKET; skep whoami", "viewer of shop"),
+            ("SKEP_TOKEN=$(cat operator) skep --context shop whoami", "operator of shop"),
             ("skep --context shop user ls", "lacks the permission 'administer'"),
             (
                 "skep user revoke viewer --credential $(skep user inspect viewer | sed -n 's/.*\"ID\". \"\\(.*\\)\",/\\1/p')",
@@ -182,6 +191,9 @@ fn a_login_is_a_context() {
             ),
             ("skep context rm shop && skep context ls -q", "local\nexit 0"),
             ("SKEP_TOKEN=$(cat operator) skep whoami", "operator of shop"),
+            ("SKEP_TOKEN=nonsense skep service ls", "SKEP_TOKEN: a token begins with"),
+            ("SKEP_TOKEN=eyJ.a.b skep service ls", "the ID token is not valid"),
+            ("SKEP_TOKEN=$(cat operator) skep takeover status", "unset SKEP_TOKEN"),
             ("SKEP_HOST=$(cat host) skep service ls", "set SKEP_TOKEN"),
             (
                 "operator: SKEP_TOKEN=$(sed 's/-1-\\(.\\{9\\}\\).\\{8\\}/-1-\\1aaaaaaaa/' operator) skep service ls",
@@ -191,7 +203,7 @@ fn a_login_is_a_context() {
     );
 }
 
-fn skep(variables: &[(&str, &str)], words: &str) -> Result<String, String> {
+pub(super) fn skep(variables: &[(&str, &str)], words: &str) -> Result<String, String> {
     let output = Command::new(SKEP)
         .env_clear()
         .envs(variables.iter().copied())
@@ -281,6 +293,11 @@ async fn users_cannot_write_while_an_older_manager_is_a_member() {
             assert_eq!(skep(&user, "service ls -q").unwrap(), "");
         }
         assert!(root("user create late").unwrap_err().contains("stock or older"));
+        let refusal = root("user rm a-deployer").unwrap_err();
+        let advice =
+            refusal.split('\'').find_map(|part| part.strip_prefix("skep ")).expect(&refusal);
+        root(advice).unwrap();
+        root("user create late").unwrap();
         root("node demote older").unwrap();
         wait::until("a write", LIMIT, async || skep(&user, CREATE)).await.unwrap();
     }

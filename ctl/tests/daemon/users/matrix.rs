@@ -53,8 +53,8 @@ const WEAKEST: [(Role, &str); 6] = [
     ),
 ];
 
-const FOR_NODES: &str = "Dispatcher LogBroker NodeCA Raft RaftMembership ResourceAllocator FormerMembers NodeLinks Pairing RaftStream Sessions";
-const FOR_ANYBODY: &str = "GetSignInOptions GetSignInUrl SignIn";
+pub(super) const FOR_NODES: &str = "Dispatcher LogBroker NodeCA Raft RaftMembership ResourceAllocator FormerMembers NodeLinks Pairing RaftStream Sessions";
+const FOR_ANYBODY: &str = "GetSignInOptions GetSignInUrl GetDeviceCode SignIn";
 const FOR_EVERY_USER: &str = "RecordSignIn SignOut GetIdentity";
 
 /// These answer for a foreign object, with nothing.
@@ -69,19 +69,31 @@ const ENGINE_ROUTES: [(&str, &str); 5] = [
     ("PUT", "/services"),
 ];
 
-fn has(list: &str, word: &str) -> bool {
+pub(super) fn has(list: &str, word: &str) -> bool {
     list.split_whitespace().any(|own| own == word)
 }
 
-struct Caller {
+pub(super) struct Caller {
     name: String,
     role: Option<Role>,
     is_valid: bool,
-    client: Client,
-    channel: Channel,
+    pub client: Client,
+    pub channel: Channel,
 }
 
 impl Caller {
+    pub async fn admin(world: &World) -> Caller {
+        let client =
+            Client::new(world.cluster.managers[0].addr(), &world.user_with(Role::Admin).await);
+        Caller {
+            name: "admin".to_owned(),
+            role: Some(Role::Admin),
+            is_valid: true,
+            channel: client.grpc().await,
+            client,
+        }
+    }
+
     fn has(&self, weakest: Role) -> bool {
         let includes = |role| match (role, weakest) {
             (Role::Debugger, _) => weakest <= Role::LogReader || weakest == Role::Debugger,
@@ -182,7 +194,7 @@ fn request(descriptor: MessageDescriptor, objects: &Objects) -> DynamicMessage {
 }
 
 /// The messages of a call, and whether they name an object of the stack.
-async fn messages(
+pub(super) async fn messages(
     method: &MethodDescriptor,
     objects: &Objects,
     caller: &Caller,
@@ -250,7 +262,7 @@ async fn messages(
 }
 
 /// The code of a call, and all that was answered. Of a stream only the beginning is read.
-async fn call(
+pub(super) async fn call(
     channel: &Channel,
     method: &MethodDescriptor,
     messages: Vec<Vec<u8>>,
@@ -305,7 +317,7 @@ async fn every_rpc_is_allowed_to_exactly_its_roles() {
                 format!("{service}/{name} by {} in stack {}", caller.name, stacks[stack].stack);
             let is_refused = match code {
                 Code::PermissionDenied => true,
-                Code::Unauthenticated | Code::ResourceExhausted => name != "SignIn",
+                Code::Unauthenticated | Code::ResourceExhausted => !has(FOR_ANYBODY, name),
                 Code::NotFound => is_foreign,
                 _ => false,
             };
@@ -328,7 +340,7 @@ async fn every_rpc_is_allowed_to_exactly_its_roles() {
 }
 
 /// The path and the body of a request, and whether it names an object of the stack.
-async fn route_request(
+pub(super) async fn route_request(
     method: &str,
     pattern: &str,
     objects: &Objects,

@@ -1,8 +1,11 @@
 //! Users and their rights, with real managers and real TLS.
 
+mod audit;
 mod commands;
 mod fields;
+mod limits;
 mod matrix;
 mod providers;
+mod revocation;
 mod streams;
 mod world;

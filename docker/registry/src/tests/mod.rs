@@ -230,3 +230,39 @@ async fn a_silent_registry_times_out() {
     assert!(matches!(error, RegistryError::TimedOut(..)), "{error}");
     assert!(start.elapsed() < LOOKUP_TIMEOUT);
 }
+
+#[tokio::test]
+async fn a_user_logs_in_at_a_local_registry_only_if_it_is_allowed() {
+    let server =
+        Server::start("127.0.0.1", None, |path, authorization, own| match (path, authorization) {
+            ("/v2/", "Bearer t") => "{}".into_response(),
+            ("/token?service=s", ANN) => r#"{"token":"t"}"#.into_response(),
+            _ => {
+                let challenge = format!(r#"Bearer realm="http://{own}/token",service="s""#);
+                (StatusCode::UNAUTHORIZED, [(WWW_AUTHENTICATE, challenge)]).into_response()
+            }
+        })
+        .await;
+    let allowed = [server.addr.to_string()];
+    let log_in = async |password: &str, allowed: &[String]| {
+        let login =
+            json!({ "username": "ann", "password": password, "serveraddress": server.addr });
+        let credentials = Credentials::from_json(login.to_string().as_bytes()).unwrap();
+        Registry::of_login(&credentials).with_local_only_if(allowed).log_in(&credentials).await
+    };
+    let refusal = log_in("secret", &[]).await.unwrap_err().to_string();
+    assert!(refusal.contains(&format!("registry={}", server.addr)), "{refusal}");
+    assert!(server.requests.lock().await.is_empty());
+    assert!(matches!(log_in("wrong", &allowed).await, Err(RegistryError::Refused { .. })));
+    log_in("secret", &allowed).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_name_that_resolves_to_a_local_address_is_refused() {
+    use reqwest::dns::Resolve as _;
+    for refusal in [None, Some("refused".to_owned())] {
+        let resolved =
+            dns::Resolver { refusal: refusal.clone() }.resolve("127.0.0.1".parse().unwrap()).await;
+        assert_eq!(resolved.err().map(|error| error.to_string()), refusal);
+    }
+}

@@ -14,7 +14,11 @@ use skep_proto::{
 use skep_store::Tables;
 use tonic::Status;
 
-use crate::{Principal, Refusal, Request, Scope, Target, replies::Reply, targets::Targeted};
+use crate::{
+    Principal, Refusal, Request, Scope, Target,
+    replies::Reply,
+    targets::{Targeted, service_update},
+};
 
 /// The permission that a method requires, whatever the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +41,7 @@ impl Need {
     pub fn check(self, principal: &Principal) -> Result<(), Refusal> {
         match self {
             Need::Somewhere(permission) if !principal.may_somewhere(permission) => {
-                Err(principal.lacks(permission, ""))
+                Err(principal.lacks_in(permission, "", Some(principal.usual_stack())))
             }
             Need::Everywhere(Permission::Administer) if !principal.is_admin() => {
                 Err(principal.lacks(Permission::Administer, ""))
@@ -77,6 +81,19 @@ impl Decoded {
     /// The object that the request concerns.
     pub fn target(&self, tables: &Tables) -> Target {
         (self.target)(&*self.message, tables).unwrap_or_default()
+    }
+
+    /// The same for a user, who may have seen and sent only a part of a spec.
+    pub fn target_for(&self, scope: &Scope<'_>) -> Target {
+        self.get().map_or_else(
+            || self.target(scope.tables),
+            |update| service_update(scope.tables, update, Some(scope.principal)),
+        )
+    }
+
+    /// The request, if it has this type.
+    pub fn get<Q: 'static>(&self) -> Option<&Q> {
+        self.message.downcast_ref()
     }
 
     /// Whether a user who is no administrator may make it.

@@ -45,7 +45,7 @@ rules! {
         RemoveNetwork => needs(Deploy).checks::<swarmkit::RemoveNetworkRequest>();
         GetCluster => needs(Discover).filters::<swarmkit::GetClusterResponse>();
         ListClusters => needs(Discover).filters::<swarmkit::ListClustersResponse>();
-        UpdateCluster => admin();
+        UpdateCluster => admin().names::<swarmkit::UpdateClusterRequest>();
         GetSecret => needs(View).filters::<swarmkit::GetSecretResponse>();
         ListSecrets => needs(View).filters::<swarmkit::ListSecretsResponse>();
         CreateSecret => needs(Deploy).checks::<swarmkit::CreateSecretRequest>();
@@ -57,13 +57,13 @@ rules! {
         UpdateConfig => needs(Deploy).checks::<swarmkit::UpdateConfigRequest>();
         RemoveConfig => needs(Deploy).checks::<swarmkit::RemoveConfigRequest>();
         GetExtension => admin();
-        CreateExtension => admin();
-        RemoveExtension => admin();
+        CreateExtension => admin().names::<swarmkit::CreateExtensionRequest>();
+        RemoveExtension => admin().names::<swarmkit::RemoveExtensionRequest>();
         GetResource => admin();
         ListResources => needs(View).filters::<swarmkit::ListResourcesResponse>();
-        CreateResource => admin();
-        UpdateResource => admin();
-        RemoveResource => admin();
+        CreateResource => admin().names::<swarmkit::CreateResourceRequest>();
+        UpdateResource => admin().names::<swarmkit::UpdateResourceRequest>();
+        RemoveResource => admin().names::<swarmkit::RemoveResourceRequest>();
         GetVolume => admin();
         ListVolumes => admin();
         CreateVolume => admin().names::<swarmkit::CreateVolumeRequest>();
@@ -89,7 +89,8 @@ rules! {
     "skep.v1.Authentication" {
         GetSignInOptions => Rule::new(Need::Anybody);
         GetSignInUrl => Rule::new(Need::Anybody);
-        SignIn => Rule::new(Need::Anybody);
+        GetDeviceCode => Rule::new(Need::Anybody);
+        SignIn => Rule::new(Need::Anybody).names::<skep::SignInRequest>();
         RecordSignIn => Rule::new(Need::User);
         SignOut => Rule::new(Need::User);
         GetIdentity => Rule::new(Need::User);
@@ -136,7 +137,7 @@ rules! {
     }
     "skep.v1.RaftAdmin" {
         GetRaftStatus => needs(View);
-        TransferLeadership => admin();
+        TransferLeadership => admin().names::<skep::TransferLeadershipRequest>();
     }
     "skep.v1.Restore" {
         RestoreBackup => admin();

@@ -12,6 +12,7 @@ mod names;
 mod networks;
 mod proxy;
 mod resources;
+mod task;
 #[cfg(test)]
 mod tests;
 
@@ -31,6 +32,7 @@ pub(crate) use self::{image::repository, resources::replicas};
 use crate::{
     Refusal,
     policy::{ANY_NAME, Exception, Feature, Policy},
+    refusal::shell_word,
     scope::{name_of, stack_in, stack_of},
 };
 
@@ -44,12 +46,15 @@ type Checked = Result<(), Forbidden>;
 
 /// Something in a spec that needs an exception which the stack lacks.
 struct Missing {
-    why: String,
+    /// `None` once it is among the reasons of the refusal.
+    why: Option<String>,
     exception: Exception,
 }
 
 /// The most exceptions that a refusal names.
 const MISSING_MAX: usize = 32;
+/// The most reasons that it spells out.
+const REASONS_MAX: usize = 8;
 
 /// Checks specs for one stack.
 pub struct Checker<'c> {
@@ -93,16 +98,25 @@ impl<'c> Checker<'c> {
         &self,
         specs: impl IntoIterator<Item = (Option<&'s ServiceSpec>, &'s ServiceSpec)>,
     ) -> Result<(), Refusal> {
-        let mut first = None;
-        for (old, spec) in specs {
-            if let Err(why) = self.service_fields(old, spec) {
-                return self.verdict(Kind::Service, spec.annotations.as_ref(), Err(why));
-            }
-            if !self.missing.borrow().is_empty() {
-                first = first.or(spec.annotations.as_ref());
-            }
+        self.deployment([], specs)
+    }
+
+    /// Checks new networks together with services, so that one refusal names all that they lack.
+    pub fn deployment<'s>(
+        &self,
+        networks: impl IntoIterator<Item = &'s NetworkSpec>,
+        specs: impl IntoIterator<Item = (Option<&'s ServiceSpec>, &'s ServiceSpec)>,
+    ) -> Result<(), Refusal> {
+        let mut reasons = Vec::new();
+        for spec in networks {
+            let forbidden = self.network_fields(spec).err();
+            reasons.extend(self.reasons(Kind::Network, spec.annotations.as_ref(), forbidden));
         }
-        self.verdict(Kind::Service, first, Ok(()))
+        for (old, spec) in specs {
+            let forbidden = self.service_fields(old, spec);
+            reasons.extend(self.reasons(Kind::Service, spec.annotations.as_ref(), forbidden));
+        }
+        self.refuse(reasons)
     }
 
     /// Checks the services that the stack has now.
@@ -140,6 +154,12 @@ impl<'c> Checker<'c> {
         )
     }
 
+    /// Checks the name and the labels of a new network.
+    pub(crate) fn network_owner(&self, spec: &NetworkSpec) -> Result<(), Refusal> {
+        let annotations = spec.annotations.as_ref();
+        self.verdict(Kind::Network, annotations, self.annotations(None, annotations))
+    }
+
     /// Checks a secret or config that is new, or has the annotations `old`.
     pub(crate) fn payload(
         &self,
@@ -155,27 +175,39 @@ impl<'c> Checker<'c> {
         )
     }
 
-    pub(crate) fn has(&self, feature: Feature) -> bool {
+    pub(crate) fn choice_of_node(&self, service: &str) -> Result<(), Refusal> {
+        let checked = self.needs_feature(true, Feature::Placement, "choosing a node");
+        let named = Annotations { name: service.to_owned(), ..Default::default() };
+        self.verdict(Kind::Service, Some(&named), checked)
+    }
+
+    fn has(&self, feature: Feature) -> bool {
         self.policy.allows(&Exception::Feature(feature))
     }
 
-    fn service_fields(&self, old: Option<&ServiceSpec>, spec: &ServiceSpec) -> Checked {
-        self.ownership(old.and_then(|old| old.annotations.as_ref()), spec.annotations.as_ref())?;
-        self.service_labels(spec)?;
-        self.replicas(spec)?;
-        self.ports(spec)?;
-        self.attachments(old, spec)?;
-        let Some(task) = spec.task.as_deref() else { return Ok(()) };
-        let Some(Runtime::Container(container)) = &task.runtime else {
-            return never(true, "a runtime other than a container");
-        };
-        never(!task.resource_references.is_empty(), "a resource reference")?;
-        self.placement(spec, task)?;
-        self.resources(task)?;
-        self.log_driver(task.log_driver.as_ref())?;
-        self.container(container)?;
-        self.mounts(spec, container)?;
-        self.image(old.and_then(container_of), container)
+    /// Returns what no exception allows.
+    fn service_fields(&self, old: Option<&ServiceSpec>, spec: &ServiceSpec) -> Vec<Forbidden> {
+        let mut results = vec![
+            self.ownership(old.and_then(|old| old.annotations.as_ref()), spec.annotations.as_ref()),
+            self.service_labels(spec),
+            self.replicas(spec),
+            self.ports(spec),
+            self.attachments(old, spec),
+        ];
+        match (spec.task.as_deref(), container_of(spec)) {
+            (None, _) => {}
+            (Some(_), None) => results.push(never(true, "a runtime other than a container")),
+            (Some(task), Some(container)) => results.extend([
+                never(!task.resource_references.is_empty(), "a resource reference"),
+                self.placement(spec, task),
+                self.resources(task),
+                self.log_driver(task.log_driver.as_ref()),
+                self.container(container),
+                self.mounts(spec, container),
+                self.image(old.and_then(container_of), container),
+            ]),
+        }
+        results.into_iter().filter_map(Result::err).collect()
     }
 
     /// The object stays in the stack, and a new one has a name of the stack.
@@ -233,8 +265,12 @@ impl<'c> Checker<'c> {
     /// Notes a missing exception, and lets the check continue.
     fn lacks(&self, why: String, exception: Exception) -> Checked {
         let mut missing = self.missing.borrow_mut();
-        if missing.len() < MISSING_MAX && missing.iter().all(|known| known.exception != exception) {
-            missing.push(Missing { why, exception });
+        if let Some(known) = missing.iter_mut().find(|known| exception.replaces(&known.exception)) {
+            if exception.exceeds(&known.exception) {
+                known.exception = exception;
+            }
+        } else if missing.len() < MISSING_MAX {
+            missing.push(Missing { why: Some(why), exception });
         }
         Ok(())
     }
@@ -246,36 +282,52 @@ impl<'c> Checker<'c> {
         annotations: Option<&Annotations>,
         checked: Checked,
     ) -> Result<(), Refusal> {
+        self.refuse(self.reasons(kind, annotations, checked.err()))
+    }
+
+    /// The reasons against the object that was checked last.
+    fn reasons(
+        &self,
+        kind: Kind,
+        annotations: Option<&Annotations>,
+        forbidden: impl IntoIterator<Item = Forbidden>,
+    ) -> Vec<String> {
+        let mut reasons: Vec<String> = forbidden.into_iter().map(|Forbidden(why)| why).collect();
+        reasons
+            .extend(self.missing.borrow_mut().iter_mut().filter_map(|missing| missing.why.take()));
+        if let Some(first) = reasons.first_mut() {
+            let name = annotations.map_or("", |annotations| &annotations.name);
+            *first = format!("{kind} {}: {first}", bare(name));
+        }
+        reasons
+    }
+
+    /// Ends a check. It has passed if there are no reasons.
+    fn refuse(&self, mut reasons: Vec<String>) -> Result<(), Refusal> {
         let missing = self.missing.take();
         if let Some(error) = &self.policy_error {
             return Err(Refusal::Denied(format!("cannot read the stack's policy: {error}")));
         }
-        let why = match (checked, missing.first()) {
-            (Ok(()), None) => return Ok(()),
-            (Ok(()), Some(Missing { why, .. })) => format!("{why}{}", self.advice(&missing)),
-            (Err(Forbidden(why)), _) => why,
-        };
-        let name = annotations.map_or("", |annotations| &annotations.name);
-        Err(Refusal::Denied(format!("{kind} {}: {why}", bare(name))))
+        if reasons.is_empty() {
+            return Ok(());
+        }
+        if reasons.len() > REASONS_MAX {
+            let more = reasons.drain(REASONS_MAX..).count();
+            reasons.push(format!("and {more} more"));
+        }
+        reasons.extend(self.advice(&missing));
+        let warnings = missing.iter().filter_map(|missing| missing.exception.warning());
+        reasons.extend(warnings.take(REASONS_MAX).map(|text| format!("warning: {text}")));
+        Err(Refusal::Denied(reasons.join("; ")))
     }
 
     /// The command that adds the exceptions, as far as they can be pasted into a shell.
-    fn advice(&self, missing: &[Missing]) -> String {
-        let is_plain = |word: &str| {
-            word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./:=@".contains(&byte))
-        };
+    fn advice(&self, missing: &[Missing]) -> Option<String> {
         let words = missing.iter().map(|missing| missing.exception.to_string());
-        let words: Vec<String> =
-            words.filter(|word| is_plain(word) && word.parse::<Exception>().is_ok()).collect();
-        if is_plain(self.stack) && !words.is_empty() {
-            format!(
-                "; an administrator can run 'skep stack allow {} {}'",
-                self.stack,
-                words.join(" ")
-            )
-        } else {
-            String::new()
-        }
+        let valid = words.filter(|word| word.parse::<Exception>().is_ok());
+        let words: Vec<String> = valid.filter_map(|word| shell_word(&word)).collect();
+        let stack = shell_word(self.stack).filter(|_| !words.is_empty())?;
+        Some(format!("an administrator can run 'skep stack allow {stack} {}'", words.join(" ")))
     }
 }
 

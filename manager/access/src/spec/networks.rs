@@ -66,44 +66,71 @@ impl Checker<'_> {
             let Some(network) = self.tables.get_text::<Network>(&attachment.target) else {
                 continue;
             };
-            if stack_of(&**network) != Some(self.stack) {
-                let known = old.map(|old| dns_names(old, &network.id)).unwrap_or_default();
-                self.shared_names(network, &dns_names(spec, &network.id) - &known)?;
-            }
+            let known = old.map(|old| dns_names(old, &network.id)).unwrap_or_default();
+            self.new_names(network, &dns_names(spec, &network.id) - &known)?;
         }
         Ok(())
     }
 
     /// New names must not take the lookups of others. Those that it had stay, so that a later
     /// service cannot lock it out.
-    fn shared_names(&self, network: &Network, names: BTreeSet<String>) -> Checked {
-        let Some(id) = network.id.parse().ok().filter(|_| !names.is_empty()) else { return Ok(()) };
-        let others = self
-            .tables
-            .find::<Service>(By::ReferencedNetwork(id))
-            .filter(|other| stack_of(&***other) != Some(self.stack));
-        let taken: BTreeSet<String> = others
-            .filter_map(|other| other.spec.as_ref())
-            .flat_map(|other| dns_names(other, &network.id))
-            .collect();
+    fn new_names(&self, network: &Network, names: BTreeSet<String>) -> Checked {
+        if names.is_empty() {
+            return Ok(());
+        }
+        let taken = self.names_of_others(&network.id);
         for name in names {
-            if name.contains(['.', '{']) {
+            let may_be_public = name.contains(['.', '{']);
+            if may_be_public && stack_of(network) != Some(self.stack) {
                 return Err(Forbidden(format!(
                     "on a shared network, the alias or host name {} must have no dot and no template",
                     bare(&name)
                 )));
             }
-            let is_reserved = name.split_once('_').is_some_and(|(stack, _)| self.is_stack(stack));
-            let is_own = name.starts_with(&format!("{}_", self.stack.to_ascii_lowercase()));
-            if (taken.contains(&name) || is_reserved && !is_own) && !self.has(Feature::Aliases) {
-                let why = format!(
-                    "another stack has the name {} on a shared network, so a lookup could reach either; rename the service or its alias",
+            let service = name.trim_start_matches("tasks.");
+            let is_reserved =
+                service.split_once('_').is_some_and(|(stack, _)| self.is_stack(stack));
+            let is_own = service.starts_with(&format!("{}_", self.stack.to_ascii_lowercase()));
+            let why = if taken.contains(&name) || is_reserved && !is_own {
+                format!(
+                    "another stack has the name {}, so a lookup could reach either",
                     bare(&name)
-                );
-                self.lacks(why, Exception::Feature(Feature::Aliases))?;
+                )
+            } else if may_be_public && !taken.is_empty() {
+                format!("the name {} would take lookups of another stack", bare(&name))
+            } else {
+                continue;
+            };
+            if !self.has(Feature::Aliases) {
+                self.lacks(
+                    format!("{why} (rename the service or its alias)"),
+                    Exception::Feature(Feature::Aliases),
+                )?;
             }
         }
         Ok(())
+    }
+
+    /// The names that services of other stacks on this network can look up. A container asks all of
+    /// its networks, so the names on their other networks count too.
+    fn names_of_others(&self, network_id: &str) -> BTreeSet<String> {
+        let others_on = |id: &str| {
+            let on = |id| self.tables.find::<Service>(By::ReferencedNetwork(id));
+            let others = id
+                .parse()
+                .into_iter()
+                .flat_map(on)
+                .filter(|other| stack_of(&***other) != Some(self.stack));
+            others.filter_map(|other| other.spec.as_ref())
+        };
+        let networks: BTreeSet<&String> = others_on(network_id)
+            .flat_map(attachments)
+            .map(|attachment| &attachment.target)
+            .collect();
+        networks
+            .into_iter()
+            .flat_map(|id| others_on(id).flat_map(|other| dns_names(other, id)))
+            .collect()
     }
 }
 

@@ -6,8 +6,8 @@ use skep_objects::quote::bare;
 use super::{Checked, Checker, Forbidden};
 use crate::policy::{Exception, Feature};
 
-const ROUTER_OPTIONS: [&str; 6] =
-    ["entrypoints", "middlewares", "priority", "tls", "tls.certresolver", "tls.options"];
+const ROUTER_OPTIONS: [&str; 5] =
+    ["entrypoints", "middlewares", "tls", "tls.certresolver", "tls.options"];
 
 /// Beginnings of the options of a service. Others can name any URL, or the service of another
 /// stack.

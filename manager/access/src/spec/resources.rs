@@ -1,6 +1,10 @@
 //! How many tasks a service has, how large they are, and where they run.
 
-use skep_objects::{quote::bare, settings::ServiceSettings};
+use skep_objects::{
+    cron::{cronjob_replicas, is_cronjob},
+    quote::bare,
+    settings::ServiceSettings,
+};
 use skep_proto::{
     role_constraint::required_role,
     swarmkit::{NodeRole, ServiceSpec, TaskSpec, service_spec::Mode},
@@ -29,7 +33,8 @@ impl Checker<'_> {
             .ok()
             .flatten()
             .map_or(0, |policy| policy.max);
-        match (replicas(spec).max(autoscaled), self.policy.replicas_max()) {
+        let scheduled = if is_cronjob(spec) { cronjob_replicas(spec) } else { 0 };
+        match (replicas(spec).max(autoscaled).max(scheduled), self.policy.replicas_max()) {
             (count, max) if count <= max => Ok(()),
             (count, max) => self.lacks(
                 format!("more than {max} replicas are not allowed"),

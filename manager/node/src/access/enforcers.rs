@@ -40,6 +40,23 @@ impl Access {
         })
     }
 
+    /// Fails if the leader is a manager that cannot store users.
+    pub async fn check_leader_has_users(&self) -> Result<(), Status> {
+        let members = self.group.members();
+        let own = members.iter().find(|member| member.raft_id == self.group.own_raft_id());
+        let Some((own, leader)) = own.zip(members.iter().find(|member| member.leader)) else {
+            return Ok(());
+        };
+        if self.enforces(leader).await != Some(false) {
+            return Ok(());
+        }
+        Err(Status::failed_precondition(format!(
+            "the leader at {} is a stock or older manager, and cannot change users; make this \
+             manager the leader with 'skep raft transfer {}', then repeat the command",
+            leader.addr, own.node_id
+        )))
+    }
+
     async fn enforces(&self, member: &MemberState) -> Option<bool> {
         let known = self.enforcers.0.lock().get(&member.raft_id).copied();
         let last = known.and_then(|(answer, _)| answer);

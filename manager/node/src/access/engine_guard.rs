@@ -6,8 +6,9 @@ use futures::{FutureExt as _, future::BoxFuture};
 use http::{Method, StatusCode, header::AUTHORIZATION, request::Parts};
 use parking_lot::Mutex;
 use skep_access::{Principal, rules::Need};
+use skep_ca::users::TOKEN_PREFIX;
 use skep_client::{entrance::Entrance, identity::Identity};
-use skep_docker::server::{Admission, Guard};
+use skep_docker::server::{Admission, EngineCall, Guard};
 use skep_proto::roles::Permission;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -54,15 +55,24 @@ impl EngineGuard {
         }
     }
 
+    /// A token of this swarm counts before all else. Other headers may be for a proxy or a plugin.
     fn identity(&self, head: &Parts) -> Identity {
-        let token = || {
-            head.headers
-                .get(AUTHORIZATION)
-                .map(|value| Identity::of_authorization(value.as_bytes()))
-        };
-        let shown =
-            self.remote.as_ref().and_then(|client| client.certificate.clone().or_else(token));
-        shown.unwrap_or_else(|| Identity::of_entrance(&self.entrance))
+        let mut headers = head.headers.get_all(AUTHORIZATION).iter().map(|value| value.as_bytes());
+        let token = headers.find(|value| String::from_utf8_lossy(value).contains(TOKEN_PREFIX));
+        match token {
+            // This socket never has more than its role.
+            Some(_) if self.entrance == Entrance::DiscoverySocket => Identity::Anonymous,
+            Some(token) => Identity::of_authorization(token),
+            None => self
+                .remote
+                .as_ref()
+                .and_then(|client| client.certificate.clone())
+                .unwrap_or_else(|| Identity::of_entrance(&self.entrance)),
+        }
+    }
+
+    fn auditing(&self) -> Option<Arc<Access>> {
+        Access::of(&self.daemon).filter(|access| access.is_enabled())
     }
 
     fn record(&self, identity: &Identity, method: &Method, path: &str) -> Record {
@@ -122,20 +132,24 @@ impl Guard for EngineGuard {
         .boxed()
     }
 
-    fn passed_to_engine(
+    fn is_auditing(&self) -> bool {
+        self.auditing().is_some()
+    }
+
+    fn record_engine_call(
         &self,
         client: &Admission,
-        method: &Method,
-        path: &str,
-        status: StatusCode,
-    ) {
-        if let Some(access) = Access::of(&self.daemon).filter(|access| access.is_enabled()) {
-            let outcome = if status.as_u16() < 400 {
-                Outcome::Ok
-            } else {
-                Outcome::Failed(status.to_string())
-            };
-            access.audit.add(self.record(&client.identity, method, path), outcome);
-        }
+        call: &EngineCall,
+        status: Option<StatusCode>,
+    ) -> BoxFuture<'static, ()> {
+        let Some(access) = self.auditing() else { return async {}.boxed() };
+        let outcome = match status {
+            None => Outcome::Unknown,
+            Some(status) if status.as_u16() < 400 => Outcome::Ok,
+            Some(status) => Outcome::Failed(status.to_string()),
+        };
+        let record = self.record(&client.identity, &call.method, &call.object());
+        access.audit.add(Record { stack: call.stack.clone(), ..record }, outcome);
+        async move { access.audit.flush().await }.boxed()
     }
 }

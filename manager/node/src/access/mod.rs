@@ -1,11 +1,12 @@
 //! Connects the rules of `skep-access` to a running manager.
 //!
-//! `enforcers` knows whether all managers enforce them. `port` accepts users on the manager's port,
-//! and `engine_guard` admits the requests of the Engine API. Their calls are checked in the request
-//! path.
+//! `enforcers` knows whether all managers enforce them, and `freshness` whether this one has seen
+//! all revocations. `port` accepts users on the manager's port, and `engine_guard` admits the
+//! requests of the Engine API. Their calls are checked in the request path.
 
 mod enforcers;
 pub mod engine_guard;
+mod freshness;
 pub mod port;
 mod revocable;
 
@@ -30,7 +31,7 @@ use skep_store::{Store, Tables};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
-use self::enforcers::Enforcers;
+use self::{enforcers::Enforcers, freshness::Freshness};
 use crate::{
     audit::AuditLog,
     daemon::{Daemon, State},
@@ -50,6 +51,7 @@ pub struct Access {
     pub pool: ChannelPool,
     pub audit: AuditLog,
     enforcers: Enforcers,
+    freshness: Freshness,
     failures: Throttle,
     /// Set when the swarm was seen to have users, which does not change again.
     is_enabled: AtomicBool,
@@ -78,6 +80,7 @@ impl Access {
             pool,
             audit,
             enforcers: Enforcers::default(),
+            freshness: Freshness::default(),
             failures: failure_throttle(),
             is_enabled: AtomicBool::new(false),
         }
@@ -120,14 +123,19 @@ impl Access {
             let principal = Principal::of(tables, identity, self.clock.now().into())?;
             need.check(&principal).map(|()| principal)
         };
+        let (is_user, was_fresh) = (matches!(identity, Identity::User { .. }), self.is_fresh());
         let first = decide(&self.store.view());
-        let admitted = match first {
+        let mut admitted = match first {
             Err(Refusal::Unauthenticated(_)) if self.is_throttled(source) => {
                 return Err(throttled());
             }
-            Err(_) if matches!(identity, Identity::User { .. }) => self.decide_again(decide).await,
+            Err(_) if is_user => self.decide_again(decide).await,
             decided => decided,
         };
+        if is_user && admitted.is_ok() && !was_fresh {
+            self.wait_until_fresh().await?;
+            admitted = decide(&self.store.view());
+        }
         admitted
             .map_err(Status::from)
             .inspect_err(|status| self.count_failure(source, status.code()))
@@ -162,6 +170,11 @@ impl Access {
     pub async fn revoked(&self, identity: &Identity, principal: &Principal) -> Status {
         loop {
             sleep(REVOCATION_INTERVAL).await;
+            if matches!(identity, Identity::User { .. })
+                && let Err(status) = self.wait_until_fresh().await
+            {
+                return status;
+            }
             match self.principal(identity) {
                 Ok(current) if current.covers(principal) => {}
                 Ok(_) => {

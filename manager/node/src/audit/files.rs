@@ -15,6 +15,19 @@ const FILE_BYTES_MAX: u64 = 10 << 20;
 /// The files of a series.
 const FILES_MAX: usize = 10;
 
+pub(super) fn create_folder(folder: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(folder)
+}
+
+/// What a reader has not got.
+#[derive(Default)]
+pub(super) struct Unread {
+    pub damaged_lines: usize,
+    /// The time of the oldest record, if the reader has reached it and older ones may have been
+    /// deleted.
+    pub rotated_before: Option<String>,
+}
+
 /// Rotated files of one kind of records.
 pub(super) struct Series {
     path: PathBuf,
@@ -59,17 +72,19 @@ impl Series {
         let open =
             || OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(&self.path);
         open().or_else(|_| {
-            DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(self.path.parent().unwrap_or(&self.path))?;
+            create_folder(self.path.parent().unwrap_or(&self.path))?;
             open()
         })
     }
 
-    /// Passes the records to `take`, the newest first, until it returns false. Damaged lines are
-    /// skipped.
-    pub fn read(&self, mut take: impl FnMut(Record) -> bool) -> io::Result<()> {
+    /// Waits until the newest file is on the disk.
+    pub fn sync(&self) -> io::Result<()> {
+        if self.path.exists() { File::open(&self.path)?.sync_data() } else { Ok(()) }
+    }
+
+    /// Passes the records to `take`, the newest first, until it returns false.
+    pub fn read(&self, mut take: impl FnMut(Record) -> bool) -> io::Result<Unread> {
+        let (mut unread, mut oldest) = (Unread::default(), String::new());
         // All are opened first, so that a rotation repeats none.
         let opened = (0..FILES_MAX).map(|age| File::open(self.file(age)));
         let files = opened.filter(|file| {
@@ -78,15 +93,20 @@ impl Series {
         for mut file in files.collect::<io::Result<Vec<_>>>()? {
             let mut text = Vec::new();
             io::Read::read_to_end(&mut file, &mut text)?;
-            if !text
-                .rsplit(|byte| *byte == b'\n')
-                .filter_map(|line| serde_json::from_slice(line).ok())
-                .all(&mut take)
-            {
-                break;
+            // The last line may still be being written.
+            for line in text.rsplit(|byte| *byte == b'\n').skip(1).filter(|line| !line.is_empty()) {
+                let Ok(record) = serde_json::from_slice::<Record>(line) else {
+                    unread.damaged_lines += 1;
+                    continue;
+                };
+                oldest.clone_from(&record.time);
+                if !take(record) {
+                    return Ok(unread);
+                }
             }
         }
-        Ok(())
+        unread.rotated_before = self.file(FILES_MAX - 1).exists().then_some(oldest);
+        Ok(unread)
     }
 }
 

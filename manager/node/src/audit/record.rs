@@ -9,9 +9,13 @@ use crate::daemon::Daemon;
 
 /// The longest field. Clients choose names and paths.
 const FIELD_BYTES_MAX: usize = 400;
+/// The longest object, which may list many changes.
+const OBJECT_BYTES_MAX: usize = 1000;
 
 /// The result of refused calls.
 pub(super) const REFUSED: &str = "refused";
+/// The action of a record that stands for missing ones.
+pub(super) const RECORDS_LOST: &str = "RecordsLost";
 
 /// A call, as [`AuditRecord`] describes it.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -88,6 +92,17 @@ impl Record {
         }
     }
 
+    /// The record that stands for missing ones.
+    pub(super) fn gap(manager: &str, what: String) -> Record {
+        Record {
+            manager: manager.to_owned(),
+            action: RECORDS_LOST.to_owned(),
+            object: what,
+            result: "failed".to_owned(),
+            ..Record::default()
+        }
+    }
+
     /// The record as it is written; `None` if it is not.
     pub(super) fn ended(mut self, outcome: Outcome) -> Option<Record> {
         let (result, reason) = match outcome {
@@ -98,15 +113,11 @@ impl Record {
             Outcome::Throttled => return None,
         };
         (self.result, self.reason) = (result.to_owned(), reason);
-        for text in [
-            &mut self.user,
-            &mut self.source,
-            &mut self.action,
-            &mut self.object,
-            &mut self.stack,
-            &mut self.reason,
-        ] {
-            if let Some((end, _)) = text.char_indices().find(|(at, _)| *at >= FIELD_BYTES_MAX) {
+        let others =
+            [&mut self.user, &mut self.source, &mut self.action, &mut self.stack, &mut self.reason];
+        let others = others.map(|text| (text, FIELD_BYTES_MAX));
+        for (text, bytes_max) in others.into_iter().chain([(&mut self.object, OBJECT_BYTES_MAX)]) {
+            if let Some((end, _)) = text.char_indices().find(|(at, _)| *at >= bytes_max) {
                 *text = format!("{}…", &text[..end]);
             }
         }

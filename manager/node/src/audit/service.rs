@@ -3,6 +3,7 @@
 use std::{io, path::Path, sync::Arc, time::Duration};
 
 use futures::future::join_all;
+use skep_diagnosis::finding::{counted, shortened};
 use skep_proto::{
     prost_types::Timestamp,
     skep::{
@@ -13,14 +14,17 @@ use skep_proto::{
 use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status};
 
-use super::files::Series;
+use super::{
+    files::Series,
+    record::{RECORDS_LOST, REFUSED},
+};
 use crate::access::Access;
 
 /// The records of one answer.
 const RECORDS_MAX: usize = 10_000;
 
 /// The size of a full answer whose records have the longest fields.
-const ANSWER_BYTES_MAX: usize = 32 << 20;
+const ANSWER_BYTES_MAX: usize = 40 << 20;
 
 /// A manager may have to read 200 MiB.
 const MANAGER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -79,17 +83,17 @@ impl AuditService {
         request: ListAuditRecordsRequest,
         limit: usize,
     ) -> Result<ListAuditRecordsResponse, Status> {
-        let folder = self.0.audit.flushed().await;
+        self.0.audit.flush().await;
+        let folder = self.0.audit.folder().to_owned();
         let read = skep_host::spawn_blocking(move || read(&folder, &request, limit)).await;
-        let records = read.map_err(io::Error::other).and_then(|read| read);
-        let records = records
-            .map_err(|error| Status::internal(format!("cannot read the audit log: {error}")))?;
-        let lost = Some(self.0.audit.lost()).filter(|lost| *lost > 0);
-        let warnings = lost
-            .map(|lost| format!("{lost} records could not be written; see 'skep doctor'"))
-            .into_iter()
-            .collect();
-        Ok(ListAuditRecordsResponse { records, warnings, is_enabled: self.0.is_enabled() })
+        let read = read.map_err(io::Error::other).and_then(|read| read);
+        let mut found =
+            read.map_err(|error| Status::internal(format!("cannot read the audit log: {error}")))?;
+        let gap = self.0.audit.unrecorded_gap();
+        found
+            .warnings
+            .extend(gap.map(|what| format!("{what} could not be written; see 'skep doctor'")));
+        Ok(ListAuditRecordsResponse { is_enabled: self.0.is_enabled(), ..found })
     }
 
     async fn of_manager(
@@ -119,29 +123,49 @@ fn order(time: Option<Timestamp>) -> Option<(i64, i32)> {
     time.map(|time| (time.seconds, time.nanos))
 }
 
-/// The newest `limit` matching records of each series, the oldest first.
+/// The newest `limit` matching records of each series, the oldest first. Missing records may have
+/// matched, so a gap that the filters leave out becomes a warning.
 fn read(
     folder: &Path,
     request: &ListAuditRecordsRequest,
     limit: usize,
-) -> io::Result<Vec<AuditRecord>> {
-    let changes = (!request.only_refused).then(|| Series::changes(folder));
-    let mut records = Vec::new();
-    for series in changes.into_iter().chain([Series::refusals(folder)]) {
+) -> io::Result<ListAuditRecordsResponse> {
+    let (mut records, mut warnings, mut gaps) = (Vec::new(), Vec::new(), Vec::new());
+    let is_in_period = |time: &str| order(time.parse().ok()) >= order(request.since);
+    for (name, series) in
+        [("changes", Series::changes(folder)), ("refusals", Series::refusals(folder))]
+    {
         let end = records.len() + limit;
-        series.read(|record| {
-            records
-                .extend(Some(AuditRecord::from(record)).filter(|record| matches(record, request)));
+        let unread = series.read(|record| {
+            let gap = (record.action == RECORDS_LOST && is_in_period(&record.time))
+                .then(|| record.time.clone());
+            let record = AuditRecord::from(record);
+            if matches(&record, request) {
+                records.push(record);
+            } else {
+                gaps.extend(gap);
+            }
             records.len() < end
         })?;
+        if unread.damaged_lines > 0 {
+            warnings
+                .push(format!("{name}.log has {}", counted(unread.damaged_lines, "damaged line")));
+        }
+        if let Some(oldest) = unread.rotated_before.filter(|time| is_in_period(time)) {
+            warnings.push(format!("{name} from before {oldest} are no longer kept"));
+        }
+    }
+    if !gaps.is_empty() {
+        warnings.push(format!("records may be missing before {}", shortened(&gaps)));
     }
     records.reverse();
-    Ok(records)
+    Ok(ListAuditRecordsResponse { records, warnings, is_enabled: true })
 }
 
 fn matches(record: &AuditRecord, request: &ListAuditRecordsRequest) -> bool {
     let is = |own: &str, wanted: &str| wanted.is_empty() || own == wanted;
-    is(&record.user, &request.user)
+    (!request.only_refused || record.result == REFUSED)
+        && is(&record.user, &request.user)
         && is(&record.stack, &request.stack)
         && record.object.contains(&request.object)
         && order(record.time) >= order(request.since)

@@ -399,6 +399,7 @@ impl Supervisor {
         if joins {
             files.begin_join()?;
         }
+        let hostname = &config.hostname;
         let config = ManagerConfig {
             security: security.clone(),
             key_file: key_file.clone(),
@@ -412,6 +413,7 @@ impl Supervisor {
         };
         let waits = !matches!(start, ManagerStart::Restart | ManagerStart::ForceNewCluster);
         let (manager, mut task) = Manager::start(config, start).await?;
+        manager.access().audit.resume(hostname);
         files.end_join()?;
         // A restarted manager may have to wait for the others, but its operator needs access now.
         if waits && let Err(error) = manager.ready(founder).await {

@@ -13,7 +13,7 @@ use futures::{FutureExt as _, future::BoxFuture};
 use http::{Request, Response};
 use skep_access::{
     Principal, Scope,
-    rules::{Need, Rule},
+    rules::{Decoded, Need, Rule},
 };
 use skep_api::{
     gateway::MAX_UNARY_BYTES,
@@ -22,7 +22,7 @@ use skep_api::{
 use skep_client::{
     backend::DirectCall, channel::BROWSER_ADDR, entrance::Entrance, identity::Identity,
 };
-use skep_proto::roles::Permission;
+use skep_proto::{roles::Permission, skep::SignInRequest};
 use skep_services::deployments::REQUEST_BYTES_MAX;
 use tonic::{Code, Status, body::Body};
 use tower::{Service, ServiceExt as _};
@@ -41,6 +41,7 @@ const READS_OF_KEYS: [&str; 2] = ["/skep.v1.Daemon/GetKeys", "/docker.swarmkit.v
 /// Every daemon answers it, also on the discovery socket.
 const GET_STATUS: &str = "/skep.v1.Daemon/GetStatus";
 
+const GET_DEVICE_CODE: &str = "/skep.v1.Authentication/GetDeviceCode";
 const SIGN_IN: &str = "/skep.v1.Authentication/SignIn";
 
 #[derive(Clone)]
@@ -155,11 +156,22 @@ impl Call {
                 return status.into_http();
             }
         };
+        if self.is_audited && self.access.is_enabled() {
+            self.access.audit.open().await;
+        }
         let is_direct = request.extensions().get::<DirectCall>().is_some();
         let Ok(response) = inner.oneshot(request).await;
         let status = Status::from_header_map(response.headers());
-        if self.route.method.path == SIGN_IN {
-            self.access.count_failure(self.source, status.as_ref().map_or(Code::Ok, Status::code));
+        if let Some(status) = status.as_ref().filter(|_| self.route.method.path == SIGN_IN) {
+            if [SignInRequest::PENDING, SignInRequest::SLOW_DOWN].contains(&status.message()) {
+                self.is_audited = false;
+            } else if status.code() == Code::Unauthenticated
+                && self.access.is_throttled(self.source)
+            {
+                self.record(None, Outcome::Throttled);
+                return throttled().into_http();
+            }
+            self.access.count_failure(self.source, status.code());
         }
         let outcome = Outcome::of(status.as_ref());
         if self.is_audited || matches!(outcome, Outcome::Refused(_)) {
@@ -167,6 +179,8 @@ impl Call {
                 response.headers().get(SIGNED_IN_USER).and_then(|name| name.to_str().ok()),
                 outcome,
             );
+            // What a client has been told is in the file, also if this process is killed.
+            self.access.audit.flush().await;
         }
         match (principal, status) {
             (None, _) => response,
@@ -183,41 +197,37 @@ impl Call {
     /// is root or none is needed.
     async fn admit(&mut self, request: &mut Request<Body>) -> Result<Option<Principal>, Status> {
         let principal = match self.rule.need {
-            Need::Anybody
-                if self.route.method.path == SIGN_IN && self.access.is_throttled(self.source) =>
-            {
-                return Err(throttled());
-            }
-            Need::Anybody => None,
+            Need::Anybody => return self.admit_anybody(request).await.map(|()| None),
             _ if self.identity == Identity::Root => None,
-            need => Some(self.access.admit(&self.identity, self.source, need).await?),
+            need => {
+                let admitted = self.access.admit(&self.identity, self.source, need).await;
+                if self.is_audited
+                    && self.route.is_unary()
+                    && admitted
+                        .as_ref()
+                        .is_err_and(|status| status.code() == Code::PermissionDenied)
+                {
+                    // The refusal is recorded with its object.
+                    let user = self.access.principal(&self.identity).ok();
+                    let _ = self.decode(request, user.as_ref()).await;
+                }
+                Some(admitted?)
+            }
         };
         let is_restricted = principal.as_ref().is_some_and(|principal| !principal.is_admin());
-        if let Some(decode) = self.rule.decode.filter(|_| is_restricted || self.is_audited) {
-            let bytes_max = MAX_UNARY_BYTES
-                + if self.route.method.client_streaming { REQUEST_BYTES_MAX } else { 0 };
-            let body = std::mem::take(request.body_mut());
-            let (body, messages) = if self.rule.decodes_only_first {
-                read_first(body, MAX_UNARY_BYTES).await?
-            } else {
-                read_request(body, bytes_max).await?
-            };
-            *request.body_mut() = body;
-            let decoded = decode(messages)?;
-            self.target = decoded.target(&self.access.store.view());
-            if principal.as_ref().is_some_and(|own| {
+        if (is_restricted || self.is_audited)
+            && let Some(decoded) = self.decode(request, principal.as_ref()).await?
+            && principal.as_ref().is_some_and(|own| {
                 is_restricted && self.access.with_scope(own, |scope| decoded.check(scope)).is_err()
-            }) {
-                let (identity, now) = (&self.identity, self.access.clock.now().into());
-                self.access
-                    .decide_again(|tables| {
-                        decoded.check(&Scope {
-                            tables,
-                            principal: &Principal::of(tables, identity, now)?,
-                        })
-                    })
-                    .await?;
-            }
+            })
+        {
+            let (identity, now) = (&self.identity, self.access.clock.now().into());
+            self.access
+                .decide_again(|tables| {
+                    decoded
+                        .check(&Scope { tables, principal: &Principal::of(tables, identity, now)? })
+                })
+                .await?;
         }
         if is_restricted
             && !self.route.is_read()
@@ -226,6 +236,47 @@ impl Call {
             self.access.check_enforcers().await?;
         }
         Ok(principal)
+    }
+
+    /// Throttles the calls for which a provider is asked. An ID token is checked first, so that a
+    /// valid one is never refused.
+    async fn admit_anybody(&mut self, request: &mut Request<Body>) -> Result<(), Status> {
+        let decoded = self.decode(request, None).await?;
+        let sign_in = decoded.as_ref().and_then(Decoded::get::<SignInRequest>);
+        let is_device_code = self.route.method.path == GET_DEVICE_CODE;
+        if (is_device_code || sign_in.is_some_and(|own| own.id_token.is_empty()))
+            && self.access.is_throttled(self.source)
+        {
+            return Err(throttled());
+        }
+        if is_device_code {
+            self.access.count_failure(self.source, Code::Unauthenticated);
+        }
+        Ok(())
+    }
+
+    /// Reads the request, unless it names nothing, and notes its object for the audit log.
+    async fn decode(
+        &mut self,
+        request: &mut Request<Body>,
+        user: Option<&Principal>,
+    ) -> Result<Option<Decoded>, Status> {
+        let Some(decode) = self.rule.decode else { return Ok(None) };
+        let bytes_max = MAX_UNARY_BYTES
+            + if self.route.method.client_streaming { REQUEST_BYTES_MAX } else { 0 };
+        let body = std::mem::take(request.body_mut());
+        let (body, messages) = if self.rule.decodes_only_first {
+            read_first(body, MAX_UNARY_BYTES).await?
+        } else {
+            read_request(body, bytes_max).await?
+        };
+        *request.body_mut() = body;
+        let decoded = decode(messages)?;
+        self.target = match user {
+            Some(user) => self.access.with_scope(user, |scope| decoded.target_for(scope)),
+            None => decoded.target(&self.access.store.view()),
+        };
+        Ok(Some(decoded))
     }
 
     /// The error without the names of other stacks' objects; `None` if it has none.

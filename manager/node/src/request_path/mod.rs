@@ -100,7 +100,7 @@ impl Service<Request<Body>> for RequestPath {
 }
 
 /// Sets the entrance of a call on the control socket; the others already have theirs. Then sets its
-/// identity: that of its certificate, else of its token, else of its entrance.
+/// identity: that of its token, else of its certificate, else of its entrance.
 fn identify(mut request: Request<Body>) -> Request<Body> {
     let user_agent = request.headers().get(USER_AGENT).and_then(|value| value.to_str().ok());
     let entrance = match user_agent.and_then(|text| text.split(' ').next()) {
@@ -112,6 +112,7 @@ fn identify(mut request: Request<Body>) -> Request<Body> {
         .headers_mut()
         .remove(AUTHORIZATION)
         .map(|value| Identity::of_authorization(value.as_bytes()));
-    request.extensions_mut().get_or_insert(of_token.unwrap_or(of_entrance));
+    let identity = of_token.or_else(|| request.extensions_mut().remove()).unwrap_or(of_entrance);
+    request.extensions_mut().insert(identity);
     request
 }

@@ -1,17 +1,21 @@
 //! Users, their credentials, and their sign-ins.
 //!
 //! `service` is what administrators call, `sign_in` what everybody does. `accounts` has the
-//! transactions of both, and `oidc` talks to identity providers. Who may call what is decided in
-//! the request path.
+//! transactions of both, and `policies` those of exceptions. Who may call what is decided in the
+//! request path.
 
 mod accounts;
+mod policies;
 mod service;
 mod sign_in;
 
 use std::sync::Arc;
 
 use skep_control::control::errors::ControlError;
-use skep_services::oidc;
+use skep_services::{
+    deployments::revocation::{self, Revoked},
+    oidc,
+};
 use skep_store::{Refusal, Tx, View};
 use tonic::{Response, Status};
 
@@ -36,15 +40,37 @@ impl UsersService {
         Ok(self.access.store.view())
     }
 
+    /// Takes rights away, and cancels the deployments that have run by them. Returns a sentence for
+    /// each of those.
+    async fn revoke(
+        &self,
+        revoked: Revoked<'_>,
+        transaction: impl FnOnce(&mut Tx) -> Result<(), ControlError>,
+    ) -> Result<Vec<String>, Status> {
+        let cancel = |tx: &mut Tx| revocation::cancel(tx, revoked);
+        let mut cancelled =
+            self.write(|tx| transaction(tx).and_then(|()| cancel(tx))).await?.into_inner();
+        let mut notes = Vec::new();
+        // They may not all have fitted into the transaction.
+        while !cancelled.is_empty() {
+            notes.append(&mut cancelled);
+            cancelled = self.write(cancel).await?.into_inner();
+        }
+        Ok(notes)
+    }
+
     async fn write<R>(
         &self,
         transaction: impl FnOnce(&mut Tx) -> Result<R, ControlError>,
     ) -> Result<Response<R>, Status> {
         match self.access.store.update(transaction).await.map_err(ControlError::from) {
             // A follower gets the call if the leader does not know the method.
-            Err(refused @ ControlError::Refused(Refusal::NotLeader)) => {
-                Err(self.access.check_enforcers().await.err().unwrap_or_else(|| refused.into()))
-            }
+            Err(refused @ ControlError::Refused(Refusal::NotLeader)) => Err(self
+                .access
+                .check_leader_has_users()
+                .await
+                .err()
+                .unwrap_or_else(|| refused.into())),
             written => Ok(Response::new(written?)),
         }
     }

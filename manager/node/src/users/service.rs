@@ -2,30 +2,29 @@
 
 use std::time::Duration;
 
-use skep_access::{policy::Exception, spec::Checker};
+use skep_access::spec::Checker;
 use skep_ca::users::{UserCa, credential_digest};
 use skep_control::control::errors::ControlError;
 use skep_objects::{labels::STACK, quote::bare};
 use skep_proto::{
     prost_types,
     roles::Permission,
-    skep::{self, CredentialKind, IdentityProvider, StackPolicy, User, users_server::Users},
+    skep::{self, CredentialKind, IdentityProvider, User, users_server::Users},
     swarmkit::Service,
 };
 use skep_resources::{ReadError, users};
+use skep_services::deployments::revocation::Revoked;
 use skep_store::{BATCH_CHANGES_MAX, Object as _, Tables, Tx};
 use tonic::{Request, Response, Status};
 
 use super::{
     UsersService,
     accounts::{self, NewCredential, check_name, check_stack, provider_of, save, user},
+    policies,
 };
 
 /// The longest life of a token or a certificate.
 const LIFETIME_MAX: Duration = Duration::from_secs(10 * 366 * 24 * 3600);
-
-/// The exceptions of a stack. Each check of a spec reads them.
-const EXCEPTIONS_MAX: usize = 1_000;
 
 /// The additional names in the certificates of managers.
 const HOSTS_MAX: usize = 100;
@@ -70,14 +69,15 @@ impl Users for UsersService {
         request: Request<skep::RemoveUserRequest>,
     ) -> Result<Response<skep::RemoveUserResponse>, Status> {
         let request = request.into_inner();
-        self.write(|tx| {
+        let remove = |tx: &mut Tx| {
             if !skep_resources::delete_damaged::<User>(tx, &[&request.name])? {
                 user(tx, &request.name)?;
                 skep_resources::delete::<User>(tx, &[&request.name])?;
             }
-            Ok(skep::RemoveUserResponse {})
-        })
-        .await
+            Ok(())
+        };
+        let notes = self.revoke(Revoked::User(&request.name), remove).await?;
+        Ok(Response::new(skep::RemoveUserResponse { notes }))
     }
 
     async fn add_grant(
@@ -99,11 +99,11 @@ impl Users for UsersService {
         request: Request<skep::RemoveGrantRequest>,
     ) -> Result<Response<skep::RemoveGrantResponse>, Status> {
         let request = request.into_inner();
-        self.write(|tx| {
-            accounts::remove_grant(tx, &request.name, &request.grant.unwrap_or_default())
-                .map(|()| skep::RemoveGrantResponse {})
-        })
-        .await
+        let grant = request.grant.unwrap_or_default();
+        let notes = self
+            .revoke(Revoked::Grants, |tx| accounts::remove_grant(tx, &request.name, &grant))
+            .await?;
+        Ok(Response::new(skep::RemoveGrantResponse { notes }))
     }
 
     async fn create_token(
@@ -152,7 +152,7 @@ impl Users for UsersService {
         request: Request<skep::RemoveCredentialRequest>,
     ) -> Result<Response<skep::RemoveCredentialResponse>, Status> {
         let request = request.into_inner();
-        self.write(|tx| {
+        let remove = |tx: &mut Tx| {
             let mut user = user(tx, &request.name)?;
             let Some(at) =
                 user.credentials.iter().position(|credential| credential.id == request.id)
@@ -164,9 +164,10 @@ impl Users for UsersService {
                 )));
             };
             user.credentials.remove(at);
-            save(tx, &user).map(|()| skep::RemoveCredentialResponse {})
-        })
-        .await
+            save(tx, &user)
+        };
+        let notes = self.revoke(Revoked::Credential(&request.id), remove).await?;
+        Ok(Response::new(skep::RemoveCredentialResponse { notes }))
     }
 
     async fn get_policy(
@@ -184,11 +185,7 @@ impl Users for UsersService {
     ) -> Result<Response<skep::StackPolicy>, Status> {
         let request = request.into_inner();
         check_stack(&request.stack)?;
-        self.write(|tx| {
-            let policy = updated(users::policy(tx, &request.stack)?, &request)?;
-            save(tx, &policy).map(|()| policy)
-        })
-        .await
+        self.write(|tx| policies::update(tx, &request)).await
     }
 
     async fn set_provider(
@@ -196,9 +193,9 @@ impl Users for UsersService {
         request: Request<skep::SetProviderRequest>,
     ) -> Result<Response<skep::SetProviderResponse>, Status> {
         let request = request.into_inner();
-        let provider = request.provider.unwrap_or_default();
+        let mut provider = request.provider.unwrap_or_default();
         check_name(&provider.name)?;
-        self.providers.check(&provider).await?;
+        provider.known_keys = Some(self.providers.check(&provider).await?);
         self.write(|tx| {
     if accounts::provider(tx, &provider.name).is_ok_and(|old| old.issuer != provider.issuer) {
         return Err(ControlError::Precondition(format!(
@@ -216,7 +213,9 @@ impl Users for UsersService {
     ) -> Result<Response<skep::ListProvidersResponse>, Status> {
         let view = self.read().await?;
         let providers = skep_resources::list(&view, &[])
-            .map(|own| Ok(IdentityProvider { client_secret: String::new(), ..own? }))
+            .map(|own| {
+                Ok(IdentityProvider { client_secret: String::new(), known_keys: None, ..own? })
+            })
             .collect::<Result<_, ControlError>>()?;
         Ok(Response::new(skep::ListProvidersResponse { providers }))
     }
@@ -226,8 +225,13 @@ impl Users for UsersService {
         request: Request<skep::RemoveProviderRequest>,
     ) -> Result<Response<skep::RemoveProviderResponse>, Status> {
         let request = request.into_inner();
-        while !self.write(|tx| remove_part_of_provider(tx, &request.name)).await?.into_inner() {}
-        Ok(Response::new(skep::RemoveProviderResponse {}))
+        let (mut notes, mut is_done) = (Vec::new(), false);
+        while !is_done {
+            let remove =
+                |tx: &mut Tx| remove_part_of_provider(tx, &request.name).map(|done| is_done = done);
+            notes.extend(self.revoke(Revoked::Grants, remove).await?);
+        }
+        Ok(Response::new(skep::RemoveProviderResponse { notes }))
     }
 }
 
@@ -292,43 +296,6 @@ fn with_host(tx: &mut Tx, host: &str) -> Result<skep::UserAuthority, ControlErro
     }
     authority.hosts.push(host.to_owned());
     save(tx, &authority).map(|()| authority)
-}
-
-fn updated(
-    mut policy: StackPolicy,
-    request: &skep::UpdatePolicyRequest,
-) -> Result<StackPolicy, ControlError> {
-    let too_many =
-        || ControlError::argument(format!("a stack can have at most {EXCEPTIONS_MAX} exceptions"));
-    if request.add.len().max(request.remove.len()) > EXCEPTIONS_MAX {
-        return Err(too_many());
-    }
-    let parse = |text: &String| {
-        text.parse::<Exception>()
-            .map_err(|why| ControlError::argument(format!("exception {}: {why}", bare(text))))
-    };
-    let remove = |policy: &mut StackPolicy, exception: &Exception| {
-        policy
-            .exceptions
-            .extract_if(.., |own| own.parse().is_ok_and(|own| exception.replaces(&own)))
-            .count()
-    };
-    for text in &request.remove {
-        if remove(&mut policy, &parse(text)?) == 0 {
-            let stack = &request.stack;
-            return Err(ControlError::Absent(format!(
-                "stack {stack} has no exception {} (see 'skep stack allow {stack}')",
-                bare(text)
-            )));
-        }
-    }
-    for text in &request.add {
-        let exception = parse(text)?;
-        remove(&mut policy, &exception);
-        policy.exceptions.push(exception.to_string());
-    }
-    policy.exceptions.sort();
-    if policy.exceptions.len() > EXCEPTIONS_MAX { Err(too_many()) } else { Ok(policy) }
 }
 
 /// Removes some of a provider's users and groups, and after the last of them the provider. Returns

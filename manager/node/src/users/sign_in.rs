@@ -64,6 +64,14 @@ impl Authentication for UsersService {
         }))
     }
 
+    async fn get_device_code(
+        &self,
+        request: Request<skep::GetDeviceCodeRequest>,
+    ) -> Result<Response<skep::GetDeviceCodeResponse>, Status> {
+        let provider = self.interactive_provider(&request.get_ref().provider)?;
+        self.providers.device_code(&provider, request.get_ref()).await.map(Response::new)
+    }
+
     async fn sign_in(
         &self,
         request: Request<skep::SignInRequest>,
@@ -77,7 +85,9 @@ impl Authentication for UsersService {
                 &request.id_token,
                 skep_resources::list(&self.access.store.view(), &[]).flatten(),
             )?;
-            (provider.clone(), self.providers.accept_id_token(&provider, &request.id_token).await?)
+            let person = self.providers.accept_id_token(&provider, &request.id_token).await;
+            self.store_keys(&provider).await?;
+            (provider, person?)
         };
         let mut response = self.write(|tx| start_session(tx, &provider, &person)).await?;
         if let Ok(name) = response.get_ref().name.parse() {
@@ -129,6 +139,7 @@ impl Authentication for UsersService {
         let principal = self.access.principal(&Author::of(&request).0)?;
         let managers = self.access.group.members().into_iter().map(|member| member.addr).collect();
         Ok(Response::new(skep::GetIdentityResponse {
+            local_registries: principal.local_registries(&self.access.store.view()),
             name: principal.name,
             grants: principal.grants,
             expires_at: principal.expires_at,
@@ -138,6 +149,21 @@ impl Authentication for UsersService {
 }
 
 impl UsersService {
+    /// Keeps the provider's keys for the next leader, which may begin during an outage.
+    async fn store_keys(&self, provider: &IdentityProvider) -> Result<(), Status> {
+        if self.providers.keys_to_store(provider).is_none() {
+            return Ok(());
+        }
+        let store = |tx: &mut Tx| {
+            let current = accounts::provider(tx, &provider.name)?;
+            match self.providers.keys_to_store(&current) {
+                None => Ok(()),
+                known_keys => save(tx, &IdentityProvider { known_keys, ..current }),
+            }
+        };
+        self.write(store).await.map(drop)
+    }
+
     fn interactive_provider(&self, name: &str) -> Result<IdentityProvider, ControlError> {
         let provider = accounts::provider(&self.access.store.view(), name)?;
         if provider.is_interactive {
@@ -166,10 +192,12 @@ fn start_session(
         all_groups.iter().filter(|group| has_grants(group)).cloned().collect();
     if groups.is_empty() && !has_grants(&name) {
         let names: Vec<String> = all_groups.iter().chain([&name]).map(|name| bare(name)).collect();
-        return Err(ControlError::Denied(format!(
-            "{name} has no role; an administrator can grant one to {}",
-            shortened(&names)
-        )));
+        let mut text =
+            format!("{name} has no role; an administrator can grant one to {}", shortened(&names));
+        if person.is_unverified {
+            text = format!("{text}. An unverified address has no roles: {}", oidc::VERIFY_EMAIL);
+        }
+        return Err(ControlError::Denied(text));
     }
     remove_expired(tx)?;
     let user = users::user(tx, &name)?.unwrap_or_else(|| accounts::new_user(&name, tx.now()));

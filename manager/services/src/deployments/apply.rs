@@ -33,7 +33,11 @@ const WRITE_CHANGES_MAX: usize = 8;
 pub(super) struct Writer<'w> {
     pub stack: &'w str,
     pub author: Author,
+    /// What must still hold in each transaction.
+    pub precondition: Option<Precondition<'w>>,
 }
+
+type Precondition<'p> = &'p (dyn Fn(&Tx) -> Result<(), ControlError> + Sync);
 
 /// Stores a valid spec.
 type SpecWrite<'s> = &'s dyn Fn(&mut Tx, &ServiceSpec) -> Result<Arc<Service>, ControlError>;
@@ -104,14 +108,21 @@ fn apply_some<'w>(
     rng: &mut StdRng,
 ) -> Result<usize, Failed<'w>> {
     for (made, write) in writes.iter().enumerate() {
-        let is_full = tx.changes() + WRITE_CHANGES_MAX > BATCH_CHANGES_MAX
-            || tx.bytes() + size(write) + OVERHEAD_BYTES > PROPOSAL_BYTES_MAX;
-        if made > 0 && is_full {
+        if let Some(check) = writer.precondition.filter(|_| made == 0) {
+            check(tx).map_err(|error| Failed { write, error })?;
+        }
+        if made > 0 && !has_room(tx, std::slice::from_ref(write)) {
             return Ok(made);
         }
         apply_one(tx, write, writer, rng).map_err(|error| Failed { write, error })?;
     }
     Ok(writes.len())
+}
+
+pub(super) fn has_room(tx: &Tx, writes: &[Write]) -> bool {
+    tx.changes() + writes.len() * WRITE_CHANGES_MAX <= BATCH_CHANGES_MAX
+        && tx.bytes() + writes.iter().map(size).sum::<usize>() + OVERHEAD_BYTES
+            <= PROPOSAL_BYTES_MAX
 }
 
 /// About how many bytes a write adds to a log entry, which has whole objects, also removed ones.
@@ -138,7 +149,7 @@ fn size(write: &Write) -> usize {
     }
 }
 
-fn apply_one(
+pub(super) fn apply_one(
     tx: &mut Tx,
     write: &Write,
     writer: &Writer<'_>,

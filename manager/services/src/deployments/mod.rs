@@ -2,9 +2,11 @@
 //! to the store.
 //!
 //! `service` takes requests, `validate` checks a whole plan by the rules of the Control service,
-//! `run` is the control loop, and `apply` makes the writes.
+//! `run` is the control loop, `apply` makes the writes, and `revocation` ends the deployments of
+//! users who lose their rights.
 
 mod apply;
+pub mod revocation;
 mod run;
 mod service;
 mod stacks;

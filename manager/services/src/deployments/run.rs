@@ -14,7 +14,7 @@ use skep_proto::{
     skep::{Deployment, DeploymentState},
     swarmkit::Config,
 };
-use skep_store::{Action, Commit, Event, Kind, Lagged, Select, Selector, Watcher};
+use skep_store::{Action, Commit, Event, Kind, Lagged, Select, Selector, Tx, Watcher};
 use tokio::{
     sync::Notify,
     task::JoinSet,
@@ -22,7 +22,7 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-use super::{Deployer, apply::Writer, with_swarm};
+use super::{Deployer, apply::Writer, revocation::check_not_cancelled, with_swarm};
 
 /// How often running deployments look at their services. It is cheaper than following each change
 /// of a task.
@@ -166,7 +166,11 @@ impl Deployer {
                 return false;
             }
         };
-        match self.apply(&writes, &Writer { stack, author: controller.author() }).await {
+        let number = controller.number();
+        let check =
+            |tx: &Tx| number.map_or(Ok(()), |number| check_not_cancelled(tx, stack, number));
+        let writer = Writer { stack, author: controller.author(), precondition: Some(&check) };
+        match self.apply(&writes, &writer).await {
             Ok(()) => {}
             Err(failed) if failed.is_transient() => {
                 debug!(stack, error = %failed.error, "a write of a deployment failed; retrying")

@@ -19,12 +19,12 @@ use skep_proto::skep::{
 };
 use skep_raft_group::RaftGroup;
 use skep_resources::deployment::key;
-use skep_store::{Refusal, Selector, Tables};
+use skep_store::{Refusal, Selector, Tables, Tx};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 use zeroize::Zeroizing;
 
-use super::{Deployer, apply::Writer, validate, with_swarm};
+use super::{Deployer, apply::Writer, revocation, validate, with_swarm};
 
 /// The largest request: the content of a stack, and as much for its secrets and configs.
 pub const REQUEST_BYTES_MAX: usize = 2 * CONTENT_BYTES_MAX;
@@ -76,12 +76,13 @@ impl Deployer {
             let is_restricted = author
                 .if_restricted(&view, now, |scope| skep_access::Request::check(&request, scope))?
                 .is_some();
+            let submitter = revocation::submitter(&view, &author, &request, now)?;
             let (stack, author) = (
                 request.stack.clone(),
                 skep_deployer::Author { name: author.name().to_owned(), is_restricted },
             );
             let plan = with_swarm(&view, |swarm| {
-                skep_deployer::plan_for(author, swarm, request, now, &mut rng)
+                skep_deployer::plan_submitted(author, submitter, swarm, request, now, &mut rng)
             })
             .map_err(refused)?;
             if is_restricted {
@@ -101,8 +102,10 @@ impl Deployer {
         let _lock = self.stacks.lock(&request.stack).await;
         let stale = skep_deployer::remove_stale(&self.store.view(), &request.stack);
         self.write(&stale.map_err(refused)?).await?;
-        let Plan { mut changes, writes, .. } = self.plan(author, request).await?;
-        self.write(&writes).await?;
+        let Plan { mut changes, writes, .. } = self.plan(author.clone(), request).await?;
+        let planned = changes.deployment.clone().unwrap_or_default();
+        let check = |tx: &Tx| revocation::check_author(tx, &author, &planned);
+        self.write_as(&writes, &Writer { precondition: Some(&check), ..Writer::default() }).await?;
         for service in &mut changes.services {
             (service.old, service.new) = (None, None);
         }
@@ -118,7 +121,11 @@ impl Deployer {
     }
 
     async fn write(&self, writes: &[Write]) -> Result<(), Status> {
-        self.apply(writes, &Writer::default()).await.map_err(|failed| {
+        self.write_as(writes, &Writer::default()).await
+    }
+
+    async fn write_as(&self, writes: &[Write], writer: &Writer<'_>) -> Result<(), Status> {
+        self.apply(writes, writer).await.map_err(|failed| {
             let text = format!("cannot {}: {}", failed.write.describe(), failed.error);
             if failed.is_transient() { Status::aborted(text) } else { refused(Refused(text)) }
         })

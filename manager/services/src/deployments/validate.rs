@@ -42,8 +42,8 @@ pub(super) fn plan(tables: &Tables, plan: &Plan) -> Result<(), Refused> {
     Ok(())
 }
 
-/// Checks the services that a plan creates or changes by the policy of the stack. The transactions
-/// that write them do so again.
+/// Checks the networks and services that a plan creates or changes by the policy of the stack. The
+/// transactions that write the services do so again.
 pub(super) fn allowed(tables: &Tables, stack: &str, plan: &Plan) -> Result<(), ControlError> {
     let mut specs = Vec::new();
     let credentials: HashMap<u32, &String> = (plan.credentials.iter())
@@ -61,9 +61,13 @@ pub(super) fn allowed(tables: &Tables, stack: &str, plan: &Plan) -> Result<(), C
         let old = tables.find_one::<Service>(By::Name(change.name.clone()));
         specs.push((old.and_then(|old| old.spec.as_ref()), spec));
     }
+    let networks = plan.writes.iter().filter_map(|write| match write {
+        Write::CreateNetwork(spec) => Some(spec),
+        _ => None,
+    });
     Ok(Checker::new(tables, stack)
         .with_names()
-        .services(specs.iter().map(|(old, spec)| (*old, spec)))?)
+        .deployment(networks, specs.iter().map(|(old, spec)| (*old, spec)))?)
 }
 
 fn new_payload(payload: &Payload) -> Result<(), ControlError> {

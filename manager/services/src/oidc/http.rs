@@ -12,13 +12,15 @@ use super::form_encoded;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const BODY_BYTES_MAX: usize = 1 << 20;
+/// The errors of providers that expect the client's credentials in the form.
+const WRONG_METHOD_CODES: [&str; 3] = ["invalid_client", "invalid_request", "unauthorized_client"];
 
 /// Why a request brought no result.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failed {
     /// The provider has answered with an error of OAuth.
-    #[error("{0}")]
-    Refused(String),
+    #[error("{description}")]
+    Refused { code: String, description: String },
     /// The provider cannot be reached, or its answer is not what OpenID Connect expects.
     #[error("{0}")]
     Unreachable(String),
@@ -73,25 +75,35 @@ impl Client {
         send(url, token.into_iter().fold(request, RequestBuilder::bearer_auth)).await
     }
 
+    /// Posts a form as the provider's client. A request may authenticate in only one way. Providers
+    /// list the `methods` that they know, but not the one that this client is registered with.
     pub async fn post_form(
         &self,
         url: &str,
         form: &[(&str, &str)],
         provider: &IdentityProvider,
+        methods: &[String],
     ) -> Result<Value, Failed> {
-        let request = self.0.post(safe_url(url)?);
-        let request = request
-            .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-            .body(form_encoded(form));
-        // RFC 6749 §2.3.1 encodes both as in a form.
-        let encoded = |text: &str| form_encoded(&[("", text)]).split_off(1);
-        match provider.client_secret.as_str() {
-            "" => send(url, request).await,
-            secret => {
-                send(url, request.basic_auth(encoded(&provider.client_id), Some(encoded(secret))))
-                    .await
+        let (id, secret, target) = (&*provider.client_id, &*provider.client_secret, safe_url(url)?);
+        let request = |credentials: &[(&str, &str)]| {
+            self.0
+                .post(target.clone())
+                .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+                .body(form_encoded(&[form, credentials].concat()))
+        };
+        if secret.is_empty() {
+            return send(url, request(&[("client_id", id)])).await;
+        }
+        if methods.is_empty() || methods.iter().any(|method| method == "client_secret_basic") {
+            // RFC 6749 §2.3.1 encodes both as in a form.
+            let encoded = |text: &str| form_encoded(&[("", text)]).split_off(1);
+            match send(url, request(&[]).basic_auth(encoded(id), Some(encoded(secret)))).await {
+                Err(Failed::Refused { code, .. })
+                    if WRONG_METHOD_CODES.contains(&code.as_str()) => {}
+                answer => return answer,
             }
         }
+        send(url, request(&[("client_id", id), ("client_secret", secret)])).await
     }
 }
 
@@ -105,9 +117,10 @@ async fn send(url: &str, request: RequestBuilder) -> Result<Value, Failed> {
         .map_err(|error| unreachable(cause(&*error)))?;
     let answer: Value = serde_json::from_slice(&body.to_bytes()).unwrap_or_default();
     match answer["error"].as_str() {
-        Some(error) if head.status.is_client_error() => {
-            Err(Failed::Refused(bare(answer["error_description"].as_str().unwrap_or(error))))
-        }
+        Some(error) if head.status.is_client_error() => Err(Failed::Refused {
+            code: error.to_owned(),
+            description: bare(answer["error_description"].as_str().unwrap_or(error)),
+        }),
         _ if head.status.is_success() && answer.is_object() => Ok(answer),
         _ => Err(unreachable(format!(
             "the response with status {} is not what OpenID Connect expects",

@@ -1,6 +1,8 @@
 //! Validates ID tokens, and reads the user and the groups from their claims.
 
-use jsonwebtoken::{AlgorithmFamily, DecodingKey, Header, Validation, errors::ErrorKind, jwk::Jwk};
+use jsonwebtoken::{
+    Algorithm, AlgorithmFamily, DecodingKey, Header, Validation, errors::ErrorKind, jwk::Jwk,
+};
 use serde_json::{Map, Value};
 use skep_objects::quote::bare;
 use skep_proto::skep::IdentityProvider;
@@ -11,24 +13,36 @@ pub const CLAIM_BYTES_MAX: usize = 255;
 
 /// The longest token. One with a thousand groups fits.
 const TOKEN_BYTES_MAX: usize = 64 << 10;
+/// The advice for a provider that signs with the client's secret.
+pub(super) const SET_SIGNING_KEY: &str =
+    "at the provider, choose RS256 or ES256 for ID tokens (in Authentik, select a Signing Key)";
+/// The advice for a provider that does not verify addresses.
+pub const VERIFY_EMAIL: &str = "let the provider send email_verified: true (in Authentik, by a \
+    scope mapping; in Entra ID, add the claim xms_edov), or add it with --user-claim sub";
 
 /// Who has signed in.
 pub struct Person {
     /// Of visible ASCII characters, because it is a part of tokens.
     pub name: String,
     pub groups: Vec<String>,
+    /// Whether the name is an address that anybody may claim, and so has the subject added.
+    pub is_unverified: bool,
 }
 
 /// The claims of a valid token.
 pub(super) struct Claims(Map<String, Value>);
 
-fn invalid(why: &str) -> Status {
+pub(super) fn invalid(why: &str) -> Status {
     Status::unauthenticated(format!("the ID token is not valid: {why}"))
 }
 
 pub(super) fn header(token: &str) -> Result<Header, Status> {
     let header = (token.len() <= TOKEN_BYTES_MAX).then(|| jsonwebtoken::decode_header(token).ok());
-    header.flatten().ok_or_else(|| invalid("it is not a signed JWT"))
+    let header = header.flatten().ok_or_else(|| invalid("it is not a signed JWT"))?;
+    if matches!(header.alg, Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512) {
+        return Err(invalid(&format!("it is signed with {:?}; {SET_SIGNING_KEY}", header.alg)));
+    }
+    Ok(header)
 }
 
 /// The provider for pipelines that a token claims to be from, and to be for this swarm.
@@ -53,12 +67,13 @@ pub fn issuer_of(
     })
 }
 
+/// Returns `None` if none of the keys has signed the token.
 pub(super) fn validate(
     token: &str,
     header: &Header,
     keys: &[Jwk],
     provider: &IdentityProvider,
-) -> Result<Claims, Status> {
+) -> Result<Option<Claims>, Status> {
     let mut validation = Validation::new(header.alg);
     validation.set_issuer(&[&provider.issuer]);
     validation.set_audience(&[&provider.client_id]);
@@ -69,17 +84,23 @@ pub(super) fn validate(
     let keys = keys
         .filter_map(|key| DecodingKey::from_jwk(key).ok())
         .filter(|key| key.family() != AlgorithmFamily::Hmac);
-    let mut why = "the provider does not have its key".to_owned();
+
     for key in keys {
         match jsonwebtoken::decode(token, &key, &validation).map_err(|error| error.into_kind()) {
-            Ok(decoded) => return Ok(Claims(decoded.claims)),
+            Ok(decoded) => return Ok(Some(Claims(decoded.claims))),
             Err(ErrorKind::ExpiredSignature) => {
                 return Err(invalid("it has expired; get a new one, and check the clocks"));
             }
-            Err(other) => why = format!("{other:?}"),
+            Err(
+                other @ (ErrorKind::InvalidIssuer
+                | ErrorKind::InvalidAudience
+                | ErrorKind::ImmatureSignature
+                | ErrorKind::MissingRequiredClaim(_)),
+            ) => return Err(invalid(&format!("{other:?}"))),
+            Err(_) => {}
         }
     }
-    Err(invalid(&why))
+    Ok(None)
 }
 
 impl Claims {
@@ -106,11 +127,24 @@ impl Claims {
         self.get(&provider.user_claim).is_some() && self.get(&provider.groups_claim).is_some()
     }
 
+    /// Whether the provider has verified the email address; `None` if it does not say.
+    pub fn is_email_verified(&self) -> Option<bool> {
+        let is_true =
+            |value: &Value| *value == true || *value == "true" || *value == "1" || *value == 1;
+        // Entra ID has only the second claim.
+        self.get("email_verified")
+            .map(is_true)
+            .or(self.get("xms_edov").map(is_true).filter(|is| *is))
+    }
+
     /// Adds the claims that the token lacks, if they are about the same user.
     pub fn add_user_info(&mut self, info: Value) {
-        if let Value::Object(info) = info
+        if let Value::Object(mut info) = info
             && info.get("sub") == self.0.get("sub")
         {
+            if self.0.get("email").is_some_and(|own| Some(own) != info.get("email")) {
+                info.retain(|name, _| name != "email_verified" && name != "xms_edov");
+            }
             for (name, value) in info {
                 self.0.entry(name).or_insert(value);
             }
@@ -126,13 +160,22 @@ impl Claims {
                 bare(claim)
             ))
         })?;
-        if claim == "email"
-            && self
-                .get("email_verified")
-                .is_some_and(|is_verified| *is_verified == false || *is_verified == "false")
-        {
-            return Err(invalid("the provider has not verified its email address"));
+        let is_verified = self.is_email_verified();
+        if claim == "email" && is_verified == Some(false) {
+            return Err(invalid(&format!(
+                "the provider has not verified its email address; {VERIFY_EMAIL}"
+            )));
         }
+        let is_trusted = |claim: &str| claim != "email" || is_verified == Some(true);
+        // Such a person has the roles of their groups, but not those of the address.
+        let name = if is_trusted(claim) {
+            name.to_owned()
+        } else {
+            let subject = self.text("sub").filter(|subject| subject.len() <= CLAIM_BYTES_MAX);
+            format!("{name}#{}", subject.ok_or_else(|| invalid("its subject is too long"))?)
+        };
+        let mut groups = self.texts(&provider.groups_claim);
+        groups.retain(|_| is_trusted(&provider.groups_claim));
         let visible = |byte: u8| {
             if byte.is_ascii_graphic() && byte != b'%' {
                 char::from(byte).to_string()
@@ -142,7 +185,8 @@ impl Claims {
         };
         Ok(Person {
             name: name.bytes().map(visible).collect(),
-            groups: self.texts(&provider.groups_claim),
+            groups,
+            is_unverified: !is_trusted(claim),
         })
     }
 }

@@ -1,12 +1,16 @@
 //! The metadata and the keys of providers, cached so that an outage does not stop pipelines.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use jsonwebtoken::jwk::Jwk;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use skep_objects::quote::bare;
-use skep_proto::skep::IdentityProvider;
+use skep_proto::skep::{IdentityProvider, ProviderKeys};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -23,6 +27,10 @@ const STALE_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// Anybody can send a token with an unknown key, so the provider is not asked more often.
 const FETCH_INTERVAL: Duration = Duration::from_secs(1);
+/// How often unchanged keys are stored again, with their new time.
+const STORE_INTERVAL: Duration = Duration::from_secs(3600);
+/// Larger sets of keys are not stored.
+const STORED_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -32,6 +40,8 @@ pub(super) struct Metadata {
     pub authorization_endpoint: String,
     pub token_endpoint: String,
     pub userinfo_endpoint: String,
+    pub device_authorization_endpoint: String,
+    pub token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
 /// What a provider publishes.
@@ -42,11 +52,37 @@ pub(super) struct Published {
     fetched_at: Instant,
 }
 
+impl Published {
+    /// Posts a form as the provider's client.
+    pub async fn post(
+        &self,
+        url: &str,
+        form: &[(&str, &str)],
+        provider: &IdentityProvider,
+    ) -> Result<serde_json::Value, Failed> {
+        let methods = self.metadata.token_endpoint_auth_methods_supported.as_deref();
+        self.client.post_form(url, form, provider, methods.unwrap_or_default()).await
+    }
+
+    /// The keys as they are stored.
+    pub fn known_keys(&self) -> ProviderKeys {
+        let json =
+            serde_json::to_string(&self.keys).ok().filter(|json| json.len() <= STORED_BYTES_MAX);
+        let fetched_at = SystemTime::now().checked_sub(self.fetched_at.elapsed());
+        ProviderKeys { json: json.unwrap_or_default(), fetched_at: fetched_at.map(Into::into) }
+    }
+}
+
 #[derive(Default)]
 struct Cached {
-    published: Option<Arc<Published>>,
-    /// When the last attempt ended, and its error.
-    attempt: Option<(Instant, Option<String>)>,
+    published: Mutex<Option<Arc<Published>>>,
+    /// Locked while the provider is asked. Tokens with known keys do not wait for that.
+    attempt: tokio::sync::Mutex<Option<Attempt>>,
+}
+
+struct Attempt {
+    ended_at: Instant,
+    result: Result<Arc<Published>, Status>,
 }
 
 /// The issuer and the CA of a provider.
@@ -54,51 +90,87 @@ type Source = (String, bytes::Bytes);
 
 /// The providers that this manager has talked to.
 #[derive(Default)]
-pub struct Providers(Mutex<HashMap<Source, Arc<tokio::sync::Mutex<Cached>>>>);
+pub struct Providers(Mutex<HashMap<Source, Arc<Cached>>>);
 
 impl Providers {
-    /// What the provider publishes. It is asked again if that is old, or lacks the key with this
-    /// ID.
+    fn entry(&self, provider: &IdentityProvider) -> Arc<Cached> {
+        self.0.lock().entry((provider.issuer.clone(), provider.ca.clone())).or_default().clone()
+    }
+
+    fn cached(&self, provider: &IdentityProvider, age_max: Duration) -> Option<Arc<Published>> {
+        self.entry(provider)
+            .published
+            .lock()
+            .clone()
+            .filter(|own| own.fetched_at.elapsed() < age_max)
+    }
+
+    /// What the provider has published recently.
+    pub(super) fn recent(&self, provider: &IdentityProvider) -> Option<Arc<Published>> {
+        self.cached(provider, REFRESH_INTERVAL)
+    }
+
+    /// What the provider publishes. It is asked again if that is old.
     pub(super) async fn published(
         &self,
         provider: &IdentityProvider,
-        key_id: Option<&str>,
     ) -> Result<Arc<Published>, Status> {
-        let asked_at = Instant::now();
-        let entry = self
-            .0
-            .lock()
-            .entry((provider.issuer.clone(), provider.ca.clone()))
-            .or_default()
-            .clone();
-        let mut cached = entry.lock().await;
-        let has_key = |own: &Published| {
-            key_id.is_none() || own.keys.iter().any(|key| key.common.key_id.as_deref() == key_id)
-        };
-        let usable = |cached: &Cached, age| {
-            cached.published.clone().filter(|own| own.fetched_at.elapsed() < age && has_key(own))
-        };
-        if let Some(published) = usable(&cached, REFRESH_INTERVAL) {
-            return Ok(published);
-        }
-        // All that have waited for one attempt share its result.
-        let last = cached.attempt.as_ref().map(|(ended_at, _)| *ended_at);
-        if last.is_none_or(|ended_at| ended_at < asked_at) {
-            tokio::time::sleep_until(last.map_or(asked_at, |ended_at| ended_at + FETCH_INTERVAL))
-                .await;
-            let error = fetch(provider)
+        match self.recent(provider) {
+            Some(published) => Ok(published),
+            None => self
+                .refresh(provider)
                 .await
-                .map(|published| cached.published = Some(Arc::new(published)))
-                .err()
-                .map(|error| error.to_string());
-            cached.attempt = Some((Instant::now(), error));
-        }
-        match (cached.attempt.as_ref().and_then(|(_, error)| error.as_ref()), &cached.published) {
-            (None, Some(published)) => Ok(published.clone()),
-            (error, _) => usable(&cached, STALE_MAX)
-                .ok_or_else(|| unavailable(provider, error.map_or("", String::as_str))),
+                .or_else(|error| self.cached(provider, STALE_MAX).ok_or(error)),
         }
     }
+
+    /// Asks the provider. All that have waited for one attempt share its result.
+    pub(super) async fn refresh(
+        &self,
+        provider: &IdentityProvider,
+    ) -> Result<Arc<Published>, Status> {
+        let (asked_at, entry) = (Instant::now(), self.entry(provider));
+        let mut attempt = entry.attempt.lock().await;
+        match &*attempt {
+            Some(last) if last.ended_at >= asked_at => return last.result.clone(),
+            Some(last) => tokio::time::sleep_until(last.ended_at + FETCH_INTERVAL).await,
+            None => {}
+        }
+        let result = fetch(provider)
+            .await
+            .map(Arc::new)
+            .map_err(|error| unavailable(provider, &error.to_string()));
+        if let Ok(published) = &result {
+            *entry.published.lock() = Some(published.clone());
+        }
+        *attempt = Some(Attempt { ended_at: Instant::now(), result: result.clone() });
+        result
+    }
+
+    /// The keys to use while the provider does not answer: this manager's or the stored ones,
+    /// whichever are newer.
+    pub(super) fn keys_for_outage(&self, provider: &IdentityProvider) -> Vec<Jwk> {
+        let stored = provider.known_keys.clone().unwrap_or_default();
+        match self.cached(provider, age(&stored).min(STALE_MAX)) {
+            Some(published) => published.keys.clone(),
+            None if age(&stored) < STALE_MAX => {
+                serde_json::from_str(&stored.json).unwrap_or_default()
+            }
+            None => Vec::new(),
+        }
+    }
+
+    /// The keys that should replace those which are stored with the provider, if any.
+    pub fn keys_to_store(&self, provider: &IdentityProvider) -> Option<ProviderKeys> {
+        let stored = provider.known_keys.clone().unwrap_or_default();
+        let newer = self.cached(provider, age(&stored).min(REFRESH_INTERVAL))?.known_keys();
+        (newer.json != stored.json || age(&stored) >= STORE_INTERVAL).then_some(newer)
+    }
+}
+
+fn age(keys: &ProviderKeys) -> Duration {
+    let fetched_at = keys.fetched_at.and_then(|at| SystemTime::try_from(at).ok());
+    fetched_at.map_or(Duration::MAX, |at| at.elapsed().unwrap_or_default())
 }
 
 pub(super) async fn fetch(provider: &IdentityProvider) -> Result<Published, Failed> {

@@ -130,6 +130,12 @@ async fn docker_deploys_as_a_user_and_traefik_only_discovers() {
         machine.start_skepd(&[]);
     }
     eventually("exec", || machine.docker(&["exec", &proxy, "true"]));
+    machine.docker(&["cp", &format!("{proxy}:/etc/hostname"), "/var/lib/copied"]).unwrap();
+    let objects = skep("audit --stack shop --format {{.Object}}");
+    for detail in ["/exec (shop_proxy.", ", true)", ", /etc/hostname)"] {
+        assert!(objects.contains(detail), "{detail}: {objects}");
+    }
+    assert!(docker("-c deployer inspect blog_site").unwrap().contains("blog.test"));
     let audit = skep("audit --format {{.User}}/{{.Action}}/{{.Result}}");
     for record in ["deployer/CreateService/ok", "discovery/DELETE/refused", "root/POST/ok"] {
         assert!(audit.contains(record), "{record}: {audit}");

@@ -15,7 +15,7 @@ use skep_proto::{
     prost_types::Timestamp,
     skep::{
         ChangeAction, Deployment, DeploymentPlan, DeploymentRequest, NetworkChange,
-        RegistryCredentials, ServiceChange, StackContent, StackFile, StackService,
+        RegistryCredentials, ServiceChange, StackContent, StackFile, StackService, Submitter,
         deployment_request::Source,
     },
     swarmkit::ServiceSpec,
@@ -114,6 +114,18 @@ pub fn plan_for(
     now: Timestamp,
     rng: &mut dyn RngCore,
 ) -> Result<Plan, Refused> {
+    plan_submitted(author, None, swarm, request, now, rng)
+}
+
+/// Like [`plan_for`], for a deployment that depends on the rights of `submitter`.
+pub fn plan_submitted(
+    author: Author,
+    submitter: Option<Submitter>,
+    swarm: Swarm<'_>,
+    request: DeploymentRequest,
+    now: Timestamp,
+    rng: &mut dyn RngCore,
+) -> Result<Plan, Refused> {
     let DeploymentRequest { stack, source, mut prune, progress_deadline } = request;
     if stack.is_empty() || stack.len() > STACK_NAME_MAX {
         return Err(Refused(format!(
@@ -156,6 +168,7 @@ pub fn plan_for(
         let name = name_of(&*service).to_owned();
         if prune {
             changes.services.push(ServiceChange {
+                has_hidden_changes: false,
                 action: ChangeAction::Remove.into(),
                 name,
                 old: None,
@@ -188,6 +201,7 @@ pub fn plan_for(
         credentials: credentials.clone(),
         author: author.name,
         is_restricted: author.is_restricted,
+        submitter,
         ..Deployment::default()
     };
     let options = queue::Options {
@@ -348,6 +362,7 @@ fn plan_services(
             credentials.entry(options.registry_auth).or_default().push(index);
         }
         let mut change = ServiceChange {
+            has_hidden_changes: false,
             action: action.into(),
             name: name(Some(spec)).to_owned(),
             old: None,

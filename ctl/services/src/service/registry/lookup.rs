@@ -6,7 +6,10 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream};
-use skep_proto::swarmkit::Platform;
+use skep_ctl_base::{
+    connect::Connection, console::is_captured, errors::Failure, remote::restricted_user,
+};
+use skep_proto::{roles::Permission, swarmkit::Platform};
 use skep_registry::{Distribution, Registry, RegistryError};
 use skep_shapes::image::ImageReference;
 
@@ -39,9 +42,27 @@ pub enum LookupError {
 /// The result of a lookup, or the cause of its failure.
 pub type Lookup = Result<Pinned, LookupError>;
 
+/// For whom images are looked up.
+pub enum Requester {
+    /// Who has started this process, or an administrator.
+    Owner,
+    /// A user of the dashboard, who reaches only these local registries.
+    User { local_registries: Vec<String> },
+}
+
+impl Requester {
+    /// `None` for a user of the dashboard who may deploy nothing.
+    pub async fn of(connection: &Connection) -> Result<Option<Requester>, Failure> {
+        let user = if is_captured() { restricted_user(connection).await? } else { None };
+        let Some(user) = user else { return Ok(Some(Requester::Owner)) };
+        let may_deploy = user.grants.iter().any(|grant| grant.has(Permission::Deploy));
+        Ok(may_deploy.then_some(Requester::User { local_registries: user.local_registries }))
+    }
+}
+
 /// Looks up each image. Invalid references are left out: the manager rejects them with its own
 /// error.
-pub async fn look_up(images: BTreeSet<&str>) -> BTreeMap<String, Lookup> {
+pub async fn look_up(images: BTreeSet<&str>, requester: &Requester) -> BTreeMap<String, Lookup> {
     let mut by_registry: BTreeMap<&str, Vec<(&str, ImageReference)>> = BTreeMap::new();
     for name in images {
         let Some(image) = ImageReference::parse(name) else { continue };
@@ -49,7 +70,7 @@ pub async fn look_up(images: BTreeSet<&str>) -> BTreeMap<String, Lookup> {
     }
     // Public images need no `config.json`.
     let saved = Credentials::read().ok().map(Arc::new);
-    let lookups = by_registry.values().map(|images| in_registry(images, saved.clone()));
+    let lookups = by_registry.values().map(|images| in_registry(images, saved.clone(), requester));
     let lookups = Vec::from_iter(lookups);
     stream::iter(lookups).buffer_unordered(REGISTRIES_MAX).flat_map(stream::iter).collect().await
 }
@@ -57,9 +78,15 @@ pub async fn look_up(images: BTreeSet<&str>) -> BTreeMap<String, Lookup> {
 async fn in_registry(
     images: &[(&str, ImageReference<'_>)],
     saved: Option<Arc<Credentials>>,
+    requester: &Requester,
 ) -> Vec<(String, Lookup)> {
     let Some((first_name, first)) = images.first() else { return Vec::new() };
-    let registry = Registry::of(first);
+    let registry = match requester {
+        Requester::Owner => Registry::of(first),
+        Requester::User { local_registries } => {
+            Registry::of(first).with_local_only_if(local_registries)
+        }
+    };
     let first_name = (*first_name).to_owned();
     let auth = tokio::task::spawn_blocking(move || saved.map_or(Ok(None), |s| s.auth(&first_name)));
     let auth = auth.await.unwrap_or_else(|error| Err(CredentialsError::Interrupted(error.into())));

@@ -3,6 +3,7 @@
 //! Each check reports its findings, or that nothing is wrong. A check that does not apply reports
 //! nothing.
 
+mod access;
 mod certificates;
 mod clocks;
 mod connections;
@@ -75,6 +76,9 @@ const CHECKS: &[Check] = &[
     workloads::autoscaling,
     workloads::specs,
     socket_mounts::sockets,
+    access::admin_sockets,
+    access::withdrawn_exceptions,
+    access::credentials,
 ];
 
 /// Everything that the checks find, the worst first.

@@ -207,7 +207,7 @@ impl Frontend {
             refusals,
             gossip_port,
             diagnosis,
-            access,
+            access: access.clone(),
             user_port: self.user_port,
         });
         let settings = SettingsSync {
@@ -236,6 +236,7 @@ impl Frontend {
             drop(listening);
             // Streams may stay open for longer.
             let _ = timeout(LAST_ANSWERS_TIMEOUT, listener).await;
+            access.audit.close().await;
             exit
         });
         (manager, ManagerTask { task, stop })

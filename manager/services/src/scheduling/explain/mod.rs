@@ -112,6 +112,12 @@ impl Explained<'_> {
         if let Some(restart) = restart_of(self.tables, task) {
             reason = reason::after_failure(&restart, reason, self.now);
         }
+        if state(task) == TaskState::Pending as i32
+            && is_wanted(task)
+            && let Some(text) = skep_resources::blocked::reason(self.tables, task)
+        {
+            reason = reason::Reason { text, hints: Vec::new() };
+        }
         if predecessor(task).is_some() && is_alive(task) {
             reason.text.push_str("; the old task keeps running meanwhile");
             let name = task.service_annotations.as_ref().map_or("", |own| &own.name);

@@ -1,0 +1,77 @@
+//! Every rpc and every route has an audit record, unless it is named here as one that needs none.
+
+use http_body_util::BodyExt as _;
+use prost_reflect::DescriptorPool;
+use skep_docker::server::permissions::ROUTES;
+use skep_proto::skep::{AuditRecord, ListAuditRecordsRequest, audit_client::AuditClient};
+
+use super::{
+    commands::skep,
+    matrix::{Caller, FOR_NODES, call, has, messages, route_request},
+    world::World,
+};
+
+/// The methods that change nothing, and are not there to read keys.
+const READS: &str = "GetNode ListNodes GetTask ListTasks GetService ListServices ListServiceStatuses \
+    GetNetwork ListNetworks GetCluster ListClusters GetSecret ListSecrets GetConfig ListConfigs \
+    GetExtension GetResource ListResources GetVolume ListVolumes GetRootCACertificate Check \
+    SubscribeLogs Watch ListAuditRecords GetSignInOptions GetSignInUrl GetDeviceCode GetIdentity \
+    ListContainers GetStream GetStatus PlanDeployment WaitDeployment GetReport Diagnose ListMoves \
+    Usage Shortages GetRaftStatus Explain Plan GetUsage GetUsageHistory ListTaskPages \
+    WatchSummaries ListUsers GetPolicy ListProviders ListRevisions ListRuns";
+
+async fn records(world: &World) -> Vec<AuditRecord> {
+    let listed =
+        AuditClient::new(world.root()).list_audit_records(ListAuditRecordsRequest::default()).await;
+    listed.unwrap().into_inner().records
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_change_and_every_read_of_keys_is_recorded_with_its_object() {
+    let mut world = World::start(1).await;
+    let (admin, mut missing) = (Caller::admin(&world).await, Vec::new());
+    let pool = DescriptorPool::decode(skep_proto::DESCRIPTOR_SET).unwrap();
+    let services = pool.services().filter(|service| !has(FOR_NODES, service.name()));
+    let methods = services.flat_map(|service| Vec::from_iter(service.methods()));
+    for method in methods.filter(|method| !has(READS, method.name())) {
+        let (messages, is_named) = messages(&method, &world.objects("own").await, &admin).await;
+        let before = records(&world).await.len();
+        call(&admin.channel, &method, messages).await;
+        let is_own = |record: &AuditRecord| {
+            method.name().ends_with(&record.action) && !(is_named && record.object.is_empty())
+        };
+        if !records(&world).await[before..].iter().any(is_own) {
+            missing.push(method.full_name().to_owned());
+        }
+    }
+    for (method, pattern, _) in ROUTES {
+        // Without an engine these find nothing to act on. The tests of machines have one.
+        let needs_engine =
+            ["/auth", "/containers", "/exec"].iter().any(|start| pattern.starts_with(start));
+        if needs_engine || has("GET HEAD", method) && !pattern.starts_with("/swarm") {
+            continue;
+        }
+        let (path, body, _) =
+            route_request(method, pattern, &world.objects("own").await, &admin).await;
+        let before = records(&world).await.len();
+        admin
+            .client
+            .http(method, &path.replace("nobody", "manager-1"), body)
+            .await
+            .collect()
+            .await
+            .unwrap();
+        if records(&world).await.len() == before {
+            missing.push(format!("{method} {pattern}"));
+        }
+    }
+    assert_eq!(missing, [""; 0]);
+
+    let audit =
+        format!("--socket {} audit --user nobody", world.cluster.managers[0].control().display());
+    assert!(!skep(&[], &audit).unwrap().contains("missing"));
+    world.cluster.managers[0].kill();
+    world.cluster.managers[0].restart().await.unwrap();
+    world.cluster.leader().await.unwrap();
+    assert!(skep(&[], &audit).unwrap().contains("records may be missing before"));
+}

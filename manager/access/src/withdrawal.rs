@@ -1,0 +1,87 @@
+//! What a withdrawn exception does to the specs that were written with it.
+//!
+//! Each spec is checked when a user writes it, and each task is made from one spec. So only a new
+//! policy can leave a task with more than its stack has. Its transaction stores which specs are
+//! blocked, and the scheduler gives their tasks no node, whatever has created them.
+
+use skep_objects::task::state;
+use skep_proto::{
+    roles::Permission,
+    skep::{BlockedSpec, BlockedSpecs, StackPolicy},
+    swarmkit::{Network, NetworkAttachment, Service, ServiceSpec, Task, TaskState},
+};
+use skep_resources::{blocked, revision, users};
+use skep_store::{By, Tables};
+
+use crate::{policy::Policy, scope::stack_of, spec::Checker};
+
+/// The blocked specs of a stack whose policy in `tables` has just replaced `old`.
+pub fn blocked_specs(tables: &Tables, old: &StackPolicy) -> BlockedSpecs {
+    let (checker, before) = (Checker::new(tables, &old.stack).with_names(), Policy::new(old));
+    let services = tables.all::<Service>().filter(|service| {
+        stack_of(&***service) == Some(&old.stack) && was_written_by_user(tables, service)
+    });
+    let mut specs = Vec::new();
+    for task in services.flat_map(|service| future_tasks(tables, service)) {
+        let known = blocked::find(tables, &task).ok().flatten().unwrap_or_default().exceptions;
+        // What the stack never had, an administrator has written.
+        let withdrawn = checker
+            .missing_for_task(&task)
+            .into_iter()
+            .filter(|missing| before.allows(missing) || known.contains(&missing.to_string()));
+        let spec = BlockedSpec {
+            exceptions: withdrawn.map(|exception| exception.to_string()).collect(),
+            digest: blocked::digest(&task).into(),
+            service_id: task.service_id,
+        };
+        if !spec.exceptions.is_empty() && !specs.contains(&spec) {
+            specs.push(spec);
+        }
+    }
+    BlockedSpecs { stack: old.stack.clone(), specs }
+}
+
+/// The withdrawn exceptions that the service's current spec needs.
+pub fn withdrawn_from(tables: &Tables, service: &Service) -> Vec<String> {
+    let find = |spec| blocked::find(tables, &task_of(service, spec)).ok()?;
+    service.spec.as_ref().and_then(find).unwrap_or_default().exceptions
+}
+
+/// Whether anybody but an administrator may have written one of its revisions.
+fn was_written_by_user(tables: &Tables, service: &Service) -> bool {
+    let is_admin = |name: &String| {
+        let user = users::user(tables, name).ok().flatten().unwrap_or_default();
+        name.is_empty() || user.grants.iter().any(|grant| grant.has(Permission::Administer))
+    };
+    !revision::list(tables, &service.id)
+        .is_ok_and(|all| all.iter().flat_map(|own| [&own.author, &own.replaced_by]).all(is_admin))
+}
+
+/// A task for each spec that can get a node without another write of the service.
+fn future_tasks(tables: &Tables, service: &Service) -> Vec<Task> {
+    let stored = service.id.parse().into_iter().flat_map(|id| tables.find::<Task>(By::Service(id)));
+    let mut waiting: Vec<_> =
+        stored.filter(|task| state(task) <= TaskState::Pending as i32).collect();
+    waiting.sort_by_key(|task| task.spec_version.map(|version| version.index));
+    waiting.dedup_by_key(|task| task.spec_version);
+    let specs = service.spec.iter().chain(&service.previous_spec);
+    specs
+        .map(|spec| task_of(service, spec))
+        .chain(waiting.into_iter().map(|task| Task::clone(task)))
+        .collect()
+}
+
+fn task_of(service: &Service, spec: &ServiceSpec) -> Task {
+    // Old clients name the networks outside of the task's spec.
+    let networks = spec.networks.iter().map(|config| NetworkAttachment {
+        network: Some(Network { id: config.target.clone(), ..Default::default() }.into()),
+        ..Default::default()
+    });
+    Task {
+        service_id: service.id.clone(),
+        spec: spec.task.clone(),
+        service_annotations: spec.annotations.clone(),
+        networks: networks.collect(),
+        ..Default::default()
+    }
+}

@@ -4,18 +4,20 @@
 //! gives them machines, a network and clocks. The `operator` uses the swarm while `faults` break
 //! the world, and the `invariants` check each step. Then the faults end, the swarm must converge,
 //! and removing all services must leave nothing behind. `rollouts` has the histories in which
-//! one service gets one command after the other.
+//! one service gets one command after the other, and `users` those of a deployer.
 
 // First, so that its macro applies to all other modules.
 #[macro_use]
 mod violation;
 
+mod client;
 mod faults;
 mod invariants;
 mod operator;
 mod plan;
 mod rollouts;
 pub mod timeline;
+mod users;
 mod world;
 
 use std::time::Duration;
@@ -69,6 +71,8 @@ impl Simulation {
 
         match plan.scenario {
             Scenario::Rollouts => rollouts::run(self, plan.rng("rollouts"))?,
+            // It ends amid its faults. The other histories check what follows those.
+            Scenario::Users => return users::run(self, plan.rng("users")),
             Scenario::Faults | Scenario::Autoscaling => self.run_with_faults(plan)?,
         }
 

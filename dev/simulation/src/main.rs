@@ -70,6 +70,9 @@ struct Options {
     /// Simulate 3 managers and 5 workers, whatever the seed
     #[arg(long)]
     reference_size: bool,
+    /// Simulate a deployer whose rights change, whatever the seed
+    #[arg(long)]
+    users: bool,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -95,10 +98,10 @@ fn run_seed(seed: u64, options: &Options) -> anyhow::Result<bool> {
     timeline::start(options.log.clone(), !options.quiet)?;
     abort_if_hung(folder.path().to_owned());
 
-    let is_reference = options.reference_size;
+    let (is_reference, has_users) = (options.reference_size, options.users);
     // The main thread has already drawn its hash keys.
     let running = thread::Builder::new().stack_size(64 << 20).spawn(move || {
-        let plan = Plan::new(seed);
+        let plan = if has_users { Plan::with_users(seed) } else { Plan::new(seed) };
         skep_simulation::run(if is_reference { plan.with_reference_size() } else { plan })
     });
     let result = running?
@@ -171,6 +174,7 @@ impl Outcome {
         // In a group of its own, Ctrl-C lets it finish.
         command.arg("--folder").arg(folder).process_group(0);
         command.args(options.reference_size.then_some("--reference-size"));
+        command.args(options.users.then_some("--users"));
         let output = command.output().context("cannot start a process for a seed")?;
         Ok(Outcome::parse(&String::from_utf8_lossy(&output.stdout)).unwrap_or_else(|| {
             let error = String::from_utf8_lossy(&output.stderr);
@@ -249,7 +253,8 @@ fn check(
     };
     if let Some(failure) = failure {
         let size = if options.reference_size { " --reference-size" } else { "" };
-        println!("seed {seed}: {failure}\n    replay: cargo sim --seed {seed}{size}");
+        let users = if options.users { " --users" } else { "" };
+        println!("seed {seed}: {failure}\n    replay: cargo sim --seed {seed}{size}{users}");
     }
     let mut totals = totals.lock();
     totals.seeds += 1;

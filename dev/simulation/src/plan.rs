@@ -11,6 +11,8 @@ const AUTOSCALED_EVERY: u64 = 50;
 /// The other multiples of this have faults. The rest have rollouts, which take a seventh of the
 /// time.
 const FAULTS_EVERY: u64 = 4;
+/// But the multiples of this among them have users.
+const USERS_EVERY: u64 = 5;
 
 /// What a history is about.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -21,6 +23,8 @@ pub(crate) enum Scenario {
     Autoscaling,
     /// Commands for one service, whose results are checked one by one.
     Rollouts,
+    /// A deployer tries everything, while its rights change.
+    Users,
 }
 
 /// The size of a swarm, and the operations and faults of one history. Each seed has a random subset
@@ -52,8 +56,36 @@ pub struct Plan {
 impl Plan {
     /// The plan of a seed.
     pub fn new(seed: u64) -> Plan {
+        let plan = Plan::with_faults(seed);
+        if seed.is_multiple_of(AUTOSCALED_EVERY) {
+            plan.autoscaled()
+        } else if seed.is_multiple_of(FAULTS_EVERY) {
+            plan
+        } else if seed.is_multiple_of(USERS_EVERY) {
+            Plan::with_users(seed)
+        } else {
+            plan.rollouts()
+        }
+    }
+
+    /// A history with users, whatever the seed.
+    pub fn with_users(seed: u64) -> Plan {
+        Plan {
+            scenario: Scenario::Users,
+            managers: 3,
+            spare_daemons: 0,
+            workers: 1,
+            operations: Vec::new(),
+            faults: vec![FaultKind::Kill, FaultKind::Terminate, FaultKind::Partition],
+            fault_interval: Duration::from_secs(10),
+            latency: Duration::ZERO,
+            ..Plan::with_faults(seed)
+        }
+    }
+
+    fn with_faults(seed: u64) -> Plan {
         let rng = &mut StdRng::seed_from_u64(seed);
-        let plan = Plan {
+        Plan {
             seed,
             scenario: Scenario::Faults,
             managers: pick(rng, &[1, 3, 3, 3, 3, 4, 5]),
@@ -66,13 +98,6 @@ impl Plan {
             fault_interval: Duration::from_secs(pick(rng, &[3, 8, 20])),
             latency: Duration::from_millis(pick(rng, &[0, 0, 3, 25])),
             snapshot_interval: pick(rng, &[20, 100, 10_000]),
-        };
-        if seed.is_multiple_of(AUTOSCALED_EVERY) {
-            plan.autoscaled()
-        } else if seed.is_multiple_of(FAULTS_EVERY) {
-            plan
-        } else {
-            plan.rollouts()
         }
     }
 

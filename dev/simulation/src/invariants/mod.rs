@@ -2,6 +2,7 @@
 //!
 //! They state the rules in their own words, and use none of the product's decisions.
 
+mod access;
 mod addresses;
 mod autoscaling;
 mod canaries;
@@ -81,6 +82,7 @@ impl Invariants {
         change.record();
         self.secrets.observe(change);
         named("durability", durability::check_change(change))?;
+        access::check(change)?;
         named("liveness", self.liveness.check(change))?;
         named("slots", self.slots.check(change))?;
         named("stops", stops::check(change))?;

@@ -32,6 +32,7 @@ pub fn check(change: &Change) -> Result<(), Violation> {
         });
         if is_stopped
             && !may_have_been_down(change, task)
+            && was_replaced_before_next_spec(change, task) != Some(true)
             && ![change.old, change.new].iter().any(|tables| has_reason(tables, change.old, task))
         {
             return Err(violation!(
@@ -49,6 +50,19 @@ fn may_have_been_down(change: &Change, task: &Task) -> bool {
     let mut written = change.of::<Node>().filter_map(|(old, new)| old.zip(new));
     written
         .any(|(old, new)| new.id == task.node_id && *new == Node { meta: new.meta, ..old.clone() })
+}
+
+/// A successor can get ready, stop its predecessor and be rolled back within one step.
+fn was_replaced_before_next_spec(change: &Change, task: &Task) -> Option<bool> {
+    let [old, new] =
+        [change.old, change.new].map(|tables| tables.get_text::<Service>(&task.service_id));
+    let (stopped, node) =
+        (change.new.get_text::<Task>(&task.id)?, change.new.get_text::<Node>(&task.node_id)?);
+    Some(
+        stopped.meta?.version?.index < new?.meta?.version?.index
+            && is_outdated(old?, task)
+            && may_be_replaced(change.new, change.old, old?, node, task),
+    )
 }
 
 fn has_reason(tables: &Tables, before: &Tables, task: &Task) -> bool {

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures::stream;
 use parking_lot::Mutex;
 use prost::Message as _;
+use skep_client::channel::Channel;
 use skep_objects::names::hostname;
 use skep_proto::{
     skep::{
@@ -18,7 +19,7 @@ use skep_proto::{
 };
 use skep_store::Object as _;
 use tokio::{task::JoinHandle, time::timeout};
-use tonic::{Status, transport::Channel};
+use tonic::Status;
 
 use super::{ledger::Ledger, specs::named};
 use crate::{timeline, world::Machine};
@@ -122,7 +123,12 @@ impl Call {
 }
 
 impl Request {
-    pub async fn send(self, channel: Channel, ledger: &Mutex<Ledger>) -> Result<(), Status> {
+    pub async fn send(
+        self,
+        channel: impl Into<Channel>,
+        ledger: &Mutex<Ledger>,
+    ) -> Result<(), Status> {
+        let channel = channel.into();
         let mut control = ControlClient::new(channel.clone());
         let mut workloads = WorkloadsClient::new(channel.clone());
         match self {

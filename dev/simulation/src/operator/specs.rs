@@ -39,7 +39,7 @@ pub const WORKING_SCRIPTS: [&str; 3] =
     ["", "prepare=300ms start=200ms stop=700ms jitter=0.5", "prepare=2s start=1s stop=3s"];
 const FAILING_SCRIPTS: [&str; 3] =
     ["fail=prepare", "start=500ms fail=start", "run=1s exit=1 chance=0.5"];
-const JOB_SCRIPT: &str = "run=1500ms jitter=0.5";
+pub const JOB_SCRIPT: &str = "run=1500ms jitter=0.5";
 
 pub fn named(name: &str) -> Option<Annotations> {
     Some(Annotations { name: name.into(), ..Default::default() })
@@ -184,7 +184,7 @@ pub fn is_of_stack(service: &Service) -> bool {
     annotations.is_some_and(|annotations| annotations.labels.contains_key(STACK_LABEL))
 }
 
-fn job(max_concurrent: u64, total_completions: u64) -> Mode {
+pub fn job(max_concurrent: u64, total_completions: u64) -> Mode {
     Mode::ReplicatedJob(ReplicatedJob { max_concurrent, total_completions })
 }
 
@@ -221,7 +221,7 @@ pub fn random_update(rng: &mut StdRng) -> UpdateConfig {
     }
 }
 
-fn container_of(spec: &mut ServiceSpec) -> &mut ContainerSpec {
+pub fn container_of(spec: &mut ServiceSpec) -> &mut ContainerSpec {
     spec.task.as_deref_mut().and_then(container).expect("all services run containers")
 }
 

@@ -8,19 +8,17 @@ mod service;
 
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use rand::{Rng as _, rngs::StdRng};
 use skep_proto::{
     skep::{PlanRequest, PlanResponse, SpecChange, scheduling_client::SchedulingClient},
     swarmkit::{Node, update_service_request::Rollback},
 };
-use tokio::time::timeout;
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Code, Status};
 
 use self::{commands::Command, observed::Observed, rules::Episode, service::Features};
 use crate::{
     Simulation, Violation,
-    operator::calls::{CALL_TIMEOUT, Call, Request},
+    operator::calls::{Call, Request},
     plan::{interval, pick},
     timeline,
 };
@@ -117,29 +115,6 @@ impl Simulation {
             Ok(SchedulingClient::new(channel).plan(request).await?.into_inner())
         };
         self.ask_leader(plan).map(Some)
-    }
-
-    fn send(&mut self, call: Call) -> Result<Result<(), Status>, Violation> {
-        timeline::record("operator", &call);
-        let ledger = self.operator.shared_ledger();
-        let result =
-            self.ask_leader(|channel| async move { call.request.send(channel, &ledger).await })?;
-        Ok(result.inspect_err(|status| timeline::record("operator", status.message())))
-    }
-
-    /// Makes a call at the leader's control socket, and runs until it is answered.
-    fn ask_leader<F>(&mut self, call: impl FnOnce(Channel) -> F) -> Result<F::Output, Violation>
-    where
-        F: Future<Output: Send> + Send + 'static,
-    {
-        let leader = self.world.leader().ok_or_else(|| violation!("there is no leader"))?;
-        let call = call(leader.daemon().expect("a leader runs").control.clone());
-        let answer = leader.host.spawn(async { timeout(CALL_TIMEOUT, call).await.ok() });
-        while !answer.is_finished() {
-            self.step()?;
-        }
-        let answer = answer.now_or_never().and_then(Result::ok).flatten();
-        answer.ok_or_else(|| violation!("ends: a call has timed out"))
     }
 
     fn restart_leader(&mut self) -> Result<(), Violation> {

@@ -160,6 +160,9 @@ impl<'a> SlotState<'a> {
         }
         let (failed, healthy): (Vec<_>, Vec<_>) =
             wanted.iter().copied().partition(|task| self.is_failed(task));
+        if self.restart_predecessor(&failed, &healthy, eligibility, started, rng, &mut decision) {
+            return decision;
+        }
         let kept = self.drop_replaced(&healthy, &mut decision);
         let replaced =
             self.replace_failed(&failed, &kept, eligibility, started, rng, &mut decision);
@@ -270,7 +273,7 @@ impl<'a> SlotState<'a> {
     }
 
     /// Shuts down the failed tasks. Returns whether one of them is replaced.
-    fn replace_failed(
+    pub(super) fn replace_failed(
         &self,
         failed: &[&'a Arc<Task>],
         healthy: &[&'a Arc<Task>],

@@ -1,16 +1,27 @@
 //! Whether a new spec starts a canary update, continues one, or ends one, and which spec is stable.
 
-use skep_objects::{settings::ServiceSettings, update_phase::UpdatePhase};
+use std::time::Duration;
+
+use skep_objects::{settings::ServiceSettings, task::state, update_phase::UpdatePhase};
 use skep_proto::{
     prost_types::Timestamp,
     skep::Canary,
-    swarmkit::{Service, ServiceSpec, UpdateStatus, update_status::UpdateState},
+    swarmkit::{Service, ServiceSpec, Task, TaskState, UpdateStatus, update_status::UpdateState},
 };
 use skep_resources::ReadError;
-use skep_store::Tables;
+use skep_store::{By, Tables};
 
 use super::CanaryUpdate;
-use crate::{dirty::has_same_containers, slot::replicas, update::report::IN_PROGRESS};
+use crate::{
+    dirty::{has_same_containers, is_dirty},
+    restart::node_of,
+    slot::replicas,
+    unix_micros::UnixMicros,
+    update::report::IN_PROGRESS,
+};
+
+/// An update that is replaced sooner counts as a step of its own, as in a script.
+const STUCK_AFTER: Duration = Duration::from_secs(5);
 
 /// Why a new spec is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -78,8 +89,9 @@ pub fn begin(
     Ok(Some(update.record))
 }
 
-/// Keeps the way back of an update that has not succeeded: one with canaries, one that has failed,
-/// and one that `new` only continues. A rollback would otherwise lead to the bad release.
+/// Keeps the way back of an update that has not succeeded: one with canaries, one that has failed
+/// or is stuck, and one that `new` only continues. A rollback would otherwise lead to the bad
+/// release.
 fn keep_stable_spec(tables: &Tables, old: &Service, new: &mut Service, now: Timestamp) {
     let (Some(stable), Some(old_spec), Some(spec)) = (&old.previous_spec, &old.spec, &new.spec)
     else {
@@ -88,7 +100,9 @@ fn keep_stable_spec(tables: &Tables, old: &Service, new: &mut Service, now: Time
     let is_unproven = match UpdatePhase::of(old) {
         _ if skep_resources::canary::is_in_progress(tables, old) => true,
         UpdatePhase::Failed => true,
-        UpdatePhase::Updating => has_same_containers(&old_spec.task, &spec.task),
+        UpdatePhase::Updating => {
+            has_same_containers(&old_spec.task, &spec.task) || is_stuck(tables, old, now)
+        }
         _ => false,
     };
     if is_unproven {
@@ -104,4 +118,17 @@ fn keep_stable_spec(tables: &Tables, old: &Service, new: &mut Service, now: Time
             completed_at: None,
         });
     }
+}
+
+/// Whether the update has brought no task to run, although earlier tasks have run.
+fn is_stuck(tables: &Tables, service: &Service, now: Timestamp) -> bool {
+    let started = service.update_status.as_ref().and_then(|status| status.started_at);
+    let tasks = service.id.parse().into_iter().flat_map(|id| tables.find::<Task>(By::Service(id)));
+    let (earlier, own): (Vec<_>, Vec<_>) =
+        tasks.partition(|task| is_dirty(service, task, node_of(task, tables)));
+    !UnixMicros::from(started.unwrap_or_default()).is_recent(STUCK_AFTER, now.into())
+        && own.iter().all(|task| state(task) != TaskState::Running as i32)
+        && earlier
+            .iter()
+            .any(|task| state(task) >= TaskState::Running as i32 && !task.node_id.is_empty())
 }

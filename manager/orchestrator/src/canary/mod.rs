@@ -124,10 +124,15 @@ pub(crate) fn service_at(tables: &Tables, at: SlotId) -> Option<SlotService> {
 }
 
 /// Whether an update has failed, and the slots that it has not reached restart with the previous
-/// spec. They cannot with other ports, which all tasks of a service share.
+/// spec.
 fn keeps_previous_spec(service: &Service) -> bool {
+    UpdatePhase::of(service) == UpdatePhase::Failed && can_run_previous_spec(service)
+}
+
+/// The previous spec cannot run with other ports, which all tasks of a service share.
+pub(crate) fn can_run_previous_spec(service: &Service) -> bool {
     let (Some(spec), Some(previous)) = (&service.spec, &service.previous_spec) else {
         return false;
     };
-    UpdatePhase::of(service) == UpdatePhase::Failed && spec.endpoint == previous.endpoint
+    spec.endpoint == previous.endpoint
 }

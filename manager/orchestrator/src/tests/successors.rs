@@ -213,3 +213,53 @@ async fn a_paused_update_waits_for_the_operator_and_restarts_the_old_spec() {
         assert_eq!(scene.world.running_images(scene.web), "missing");
     }
 }
+
+#[tokio::test]
+async fn repeating_a_release_that_crashes_stops_no_other_task() {
+    let mut spec = replicated(4);
+    let update = spec.update.as_mut().unwrap();
+    (update.parallelism, update.delay, update.monitor) = (1, wire_seconds(3), wire_seconds(5));
+    let Scene { mut world, web, old } = Scene::new(spec).await;
+    world.images.insert("crash".into(), Image::Ends(seconds(2), TaskState::Failed));
+    world.update_with_canary(web, |spec| set_image(spec, "crash")).await;
+    // The command comes at each point of the crash loop.
+    for wait in 20..30 {
+        world.pass(seconds(wait)).await;
+        assert_eq!(world.update_state(web), UpdateState::Paused);
+        assert_eq!(world.running(web).iter().filter(|task| old.contains(task)).count(), 3);
+        world.update_with_canary(web, |spec| spec.update.as_mut().unwrap().delay = None).await;
+    }
+}
+
+#[tokio::test]
+async fn a_release_that_has_never_run_is_no_target_of_a_rollback() {
+    let mut scene = Scene::new(replicated(1)).await;
+    scene.release("slow").await;
+    scene.world.update_with_canary(scene.web, |spec| set_image(spec, "missing")).await;
+    scene.world.pass(seconds(60)).await;
+    roll_back(&scene.world, scene.web).await;
+    scene.world.pass(seconds(60)).await;
+    scene.assert_untouched(UpdateState::RollbackCompleted);
+}
+
+#[tokio::test]
+async fn an_old_task_is_restarted_while_its_successor_finds_no_node() {
+    let Scene { mut world, web, old } = Scene::new(replicated(1)).await;
+    world.images.insert("large".into(), Image::FindsNoNode);
+    world.update(web, |spec| set_image(spec, "large")).await;
+    world.pass(seconds(60)).await;
+    let new =
+        world.wanted(web).iter().find(|task| task.node_id.is_empty()).unwrap().id.parse().unwrap();
+    let explain = |task: &mut Task| task.status.as_mut().unwrap().err = "no suitable node".into();
+    world.write(|tx| tx.modify::<Task>(&new, explain).map(drop)).await;
+    for _ in 0..3 {
+        world.end(&world.running(web)[0].id, TaskState::Failed).await;
+        world.pass(seconds(60)).await;
+        assert_eq!(world.running(web)[0].spec, old[0].spec);
+        assert_eq!((world.wanted(web).len(), world.update_state(web)), (2, UpdateState::Updating));
+        world.change_leader();
+    }
+    world.images.remove("large");
+    world.pass(seconds(60)).await;
+    assert_eq!(world.running_images(web), "large");
+}

@@ -62,6 +62,9 @@ pub(crate) struct Update {
     /// The start of the update has to be reported.
     announce: bool,
     queue: VecDeque<Slot>,
+    /// Slots in which these containers have failed before. No other slot begins until their tasks
+    /// have run for the monitor time.
+    retried: BTreeSet<Slot>,
     in_change: BTreeMap<Slot, Phase>,
     /// When the delay of each slot ends.
     resting: BTreeSet<(UnixMicros, Slot)>,
@@ -88,6 +91,7 @@ impl Update {
             announce,
             total: 0,
             queue: VecDeque::new(),
+            retried: BTreeSet::new(),
             in_change: BTreeMap::new(),
             resting: BTreeSet::new(),
             watched: BTreeMap::new(),
@@ -105,6 +109,13 @@ impl Update {
         self.total += self.queue.len();
         if self.total == 0 {
             self.done = Some(UnixMicros::default());
+        }
+    }
+
+    /// Notes that these containers have failed in the slot before.
+    pub(super) fn retry(&mut self, slot: Slot) {
+        if !self.plan.rollback && self.plan.action != FailureAction::Continue {
+            self.retried.insert(slot);
         }
     }
 
@@ -157,6 +168,7 @@ impl Update {
         self.let_go(now);
         let monitor = self.plan.monitor;
         while self.in_change.len() < self.plan.parallelism
+            && !self.waits_for_retries()
             && let Some(slot) = self.queue.pop_front()
         {
             self.in_change.insert(slot, Phase::Begun);
@@ -247,6 +259,12 @@ impl Update {
         self.in_change.values().filter_map(starting).collect()
     }
 
+    fn waits_for_retries(&self) -> bool {
+        !self.retried.is_empty()
+            && self.queue.front().is_some_and(|next| !self.retried.contains(next))
+            && self.in_change.keys().any(|slot| self.retried.contains(slot))
+    }
+
     /// The turn of the slot is over, if it was this task's.
     fn finish(&mut self, slot: Slot, task: TaskId, now: UnixMicros) {
         if self.in_change.get(&slot) == Some(&Phase::Starting(task)) {
@@ -257,7 +275,12 @@ impl Update {
     fn rest(&mut self, slot: Slot, now: UnixMicros) {
         let until = now.after(self.plan.delay);
         self.done = self.done.max(Some(until));
-        self.rest_until(slot, until);
+        let is_proof = self.retried.contains(&slot)
+            && self.queue.front().is_some_and(|next| !self.retried.contains(next));
+        self.rest_until(
+            slot,
+            if is_proof { until.max(now.after(self.plan.monitor)) } else { until },
+        );
     }
 
     fn rest_until(&mut self, slot: Slot, until: UnixMicros) {

@@ -88,7 +88,12 @@ impl<'a> UpdateSetup<'a> {
         let clean = holders.iter().rev().find(|t| !self.is_dirty(t));
         match (&holders[..], clean) {
             ([], _) if awaits_rollback(self.service, tasks) => self.dirty.push((Cost::Idle, slot)),
-            ([], _) | ([_], Some(_)) if self.is_unfinished(tasks) => self.unfinished.push(slot),
+            ([], _) | ([_], Some(_)) if self.is_unfinished(tasks) => {
+                if is_failing(self.service, self.without_unproven(tasks)) {
+                    self.update.retry(slot);
+                }
+                self.unfinished.push(slot);
+            }
             ([], _) => {}
             ([_], Some(clean)) => self.moved(slot, clean, tasks),
             ([_], None) if has_no_attempt_left(self.service, tasks) => {}
@@ -122,10 +127,24 @@ impl<'a> UpdateSetup<'a> {
     /// Whether an earlier update has given the slot the new containers, and they fail or are still
     /// starting.
     fn is_unfinished(&self, tasks: &[&Arc<Task>]) -> bool {
-        if is_failing(self.service, tasks) {
+        if is_failing(self.service, self.without_unproven(tasks)) {
             return !tasks.iter().any(|task| self.has_made(task) && ended_by_itself(task));
         }
         matches!(tasks, [.., old, new] if is_starting(new) && !self.has_made(new) && self.is_dirty(old))
+    }
+
+    /// The tasks, but not the last one if it has only just started: a crash loop runs at times.
+    fn without_unproven<'t, 'v>(&self, tasks: &'t [&'v Arc<Task>]) -> &'t [&'v Arc<Task>] {
+        let has_just_started = |task: &Task| {
+            task.status.as_ref().is_some_and(|status| {
+                status.state() == TaskState::Running
+                    && UnixMicros::of_status(status).is_recent(self.update.plan.monitor, self.now)
+            })
+        };
+        match tasks {
+            [earlier @ .., last] if has_just_started(last) => earlier,
+            _ => tasks,
+        }
     }
 
     /// Whether this update has made the task, before it was resumed.

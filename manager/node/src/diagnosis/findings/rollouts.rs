@@ -10,7 +10,7 @@ use skep_objects::{
     names,
     successor::REPLACES_LABEL,
     task::{created_at, ended_by_itself, has_failed, is_alive, state},
-    update_phase::UpdatePhase,
+    update_phase::{UpdatePhase, last_error},
 };
 use skep_proto::swarmkit::{Service, Task, TaskState};
 use skep_store::{By, Tables};
@@ -30,7 +30,10 @@ pub fn paused_updates(facts: &Facts<'_>) -> Vec<Finding> {
         let phase = UpdatePhase::of(service);
         let update = service.update_status.as_ref().filter(|_| phase.has_failed())?;
         let name = names::service(service);
-        let what = format!("service {name}: {}", update.message);
+        let tasks = facts.tables?.find::<Task>(By::Service(service.id.parse().ok()?));
+        let cause =
+            last_error(service, tasks.map(|task| &**task)).map(|error| format!(": {error}"));
+        let what = format!("service {name}: {}{}", update.message, cause.unwrap_or_default());
         let finding = Finding::new(
             "service-update",
             Severity::Problem,

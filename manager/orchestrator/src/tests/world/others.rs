@@ -26,6 +26,8 @@ pub enum Image {
     Ends(Duration, TaskState),
     /// Stays in PREPARING.
     NeverStarts,
+    /// Stays in PENDING.
+    FindsNoNode,
 }
 
 impl World {
@@ -59,6 +61,11 @@ impl World {
                 TaskState::Pending if stopping => (task.desired_state
                     == TaskState::Shutdown as i32)
                     .then(|| (task.node_id.clone(), TaskState::Shutdown)),
+                TaskState::Pending
+                    if matches!(self.images.get(image(task)), Some(Image::FindsNoNode)) =>
+                {
+                    None
+                }
                 TaskState::Pending => {
                     if task.node_id.is_empty() {
                         let most = task.spec.as_ref().and_then(|spec| spec.placement.as_ref());

@@ -20,7 +20,7 @@ use skep_objects::{
 use skep_orchestrator::{MoveReport, predecessors, restart_of};
 use skep_proto::{
     skep::{ExplainResponse, PlacementExplanation, TaskExplanation},
-    sticky::pinned_node,
+    sticky::{pinned_node, required_node},
     swarmkit::{Node, Task, TaskState},
 };
 use skep_scheduler::{
@@ -141,14 +141,15 @@ impl Explained<'_> {
 
     /// Where the nodes' answers to this task stand, if it looks for a node.
     fn placement(&mut self, task: &Task) -> Option<u32> {
-        // Hints about other nodes would mislead for a task that is pinned.
+        // Hints about other nodes would mislead for a task that is pinned, unless its new spec is
+        // the obstacle.
         let looks = state(task) == TaskState::Pending as i32
             && is_wanted(task)
-            && pinned_node(task).is_none();
+            && (pinned_node(task).is_none() || predecessor(task).is_some());
         let id = task.id.parse().ok().filter(|_| looks)?;
-        let only = match task.node_id.parse() {
-            Ok(node) => Some(self.state.nodes().index_of(&node)?),
-            Err(_) => None,
+        let only = match required_node(task) {
+            Some(node) => Some(self.state.nodes().index_of(&node)?),
+            None => None,
         };
         let key = GroupKey::of(task, id);
         let Explained { tables, now, state, placements, seen, .. } = self;

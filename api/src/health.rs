@@ -19,6 +19,8 @@ pub const LEARNERS: &str = "skep.v1.RaftLearners";
 /// Checked before the write of a user who is no administrator: all members must enforce the rights
 /// of users.
 pub const USERS: &str = "skep.v1.Users";
+/// Served by managers that start no tasks with a withdrawn exception.
+pub const WITHDRAWALS: &str = "skep.v1.BlockedSpecs";
 /// The whole manager.
 pub const OVERALL: &str = "";
 /// Checked on the control socket.
@@ -34,7 +36,13 @@ impl Health {
     /// For the remote listener: `"Raft"`, `"skep.v1.RaftLearners"`, `"skep.v1.Users"` and `""`, all
     /// serving.
     pub fn remote() -> Self {
-        Self::of([(RAFT, true), (LEARNERS, true), (USERS, true), (OVERALL, true)])
+        Self::of([
+            (RAFT, true),
+            (LEARNERS, true),
+            (USERS, true),
+            (WITHDRAWALS, true),
+            (OVERALL, true),
+        ])
     }
 
     /// For the control socket: `"ControlAPI"`, serving.

@@ -58,7 +58,13 @@ pub(crate) fn token_variable() -> Option<Zeroizing<String>> {
 
 /// The same, unless it is a join token: `skepd` reads those from a variable of the same name.
 fn user_token_variable() -> Option<Zeroizing<String>> {
-    let text = token_variable()?;
+    let Some(text) = token_variable() else {
+        // A pipeline's secret may be missing.
+        if env::var_os(TOKEN_VARIABLE).is_some() {
+            eprintln!("Warning: {TOKEN_VARIABLE} is empty, and counts as not set");
+        }
+        return None;
+    };
     if text.starts_with(JOIN_TOKEN_PREFIX) {
         eprintln!(
             "Warning: {TOKEN_VARIABLE} has a join token for skepd, which gives or limits no rights here"

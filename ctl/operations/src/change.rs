@@ -69,7 +69,9 @@ async fn can_resume(
     });
     match connection.scheduling().plan(request).await {
         Ok(plan) => Ok(plan.get_ref().keeps_previous_spec),
-        Err(status) if status.code() == Code::Unimplemented => Ok(false),
+        Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
+            Ok(false)
+        }
         Err(status) => Err(Failure::call(format!("update service {given}"))(status)),
     }
 }

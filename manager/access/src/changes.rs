@@ -12,10 +12,11 @@ use skep_store::Tables;
 
 use crate::{
     operate::{comparable, with_scale_of},
-    spec::{container_of, replicas},
+    spec::{container_of, login, replicas},
 };
 
-pub(crate) fn of_service(mut old: ServiceSpec, new: &ServiceSpec) -> String {
+/// The changes from one spec to another, with commas.
+pub fn of_service(mut old: ServiceSpec, new: &ServiceSpec) -> String {
     old.task.iter_mut().for_each(|task| Form::Role.apply_to_task(task));
     let mut changes = Vec::new();
     if old.mode != new.mode {
@@ -25,7 +26,7 @@ pub(crate) fn of_service(mut old: ServiceSpec, new: &ServiceSpec) -> String {
     if restarts(&old) != restarts(new) {
         changes.push("restart".to_owned());
     }
-    let login = |spec| container_of(spec)?.pull_options.as_ref();
+    let login = |spec| login(&container_of(spec)?.pull_options.as_ref()?.registry_auth);
     if login(new).is_some() && login(new) != login(&old) {
         changes.push("registry login".to_owned());
     }

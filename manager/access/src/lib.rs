@@ -7,7 +7,7 @@
 
 #![forbid(unsafe_code)]
 
-mod changes;
+pub mod changes;
 mod containers;
 mod operate;
 pub mod policy;

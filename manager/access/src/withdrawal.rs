@@ -21,29 +21,43 @@ pub fn blocked_specs(tables: &Tables, old: &StackPolicy) -> BlockedSpecs {
     let services = tables.all::<Service>().filter(|service| {
         stack_of(&***service) == Some(&old.stack) && was_written_by_user(tables, service)
     });
-    let mut specs = Vec::new();
+    let mut specs = still_blocked(tables, &old.stack);
     for task in services.flat_map(|service| future_tasks(tables, service)) {
-        let known = blocked::find(tables, &task).ok().flatten().unwrap_or_default().exceptions;
+        let mut missing = checker.missing_for_task(&task);
         // What the stack never had, an administrator has written.
-        let withdrawn = checker
-            .missing_for_task(&task)
-            .into_iter()
-            .filter(|missing| before.allows(missing) || known.contains(&missing.to_string()));
-        let spec = BlockedSpec {
-            exceptions: withdrawn.map(|exception| exception.to_string()).collect(),
+        missing.retain(|exception| before.allows(exception));
+        let mut spec = BlockedSpec {
+            exceptions: missing.iter().map(ToString::to_string).collect(),
             digest: blocked::digest(&task).into(),
-            service_id: task.service_id,
+            service_name: task.service_annotations.unwrap_or_default().name,
         };
-        if !spec.exceptions.is_empty() && !specs.contains(&spec) {
-            specs.push(spec);
-        }
+        let known = specs.extract_if(.., |own| {
+            (&own.service_name, &own.digest) == (&spec.service_name, &spec.digest)
+        });
+        spec.exceptions.extend(known.flat_map(|known| known.exceptions));
+        spec.exceptions.sort_unstable();
+        spec.exceptions.dedup();
+        specs.push(spec);
     }
+    specs.retain(|spec| !spec.exceptions.is_empty());
     BlockedSpecs { stack: old.stack.clone(), specs }
+}
+
+/// The stored entries, without the exceptions that the stack has again.
+fn still_blocked(tables: &Tables, stack: &str) -> Vec<BlockedSpec> {
+    let policy = Policy::of(tables, stack).unwrap_or_default();
+    let mut stored: BlockedSpecs =
+        skep_resources::get(tables, &[stack]).ok().flatten().unwrap_or_default();
+    for spec in &mut stored.specs {
+        spec.exceptions
+            .retain(|text| !text.parse().is_ok_and(|exception| policy.allows(&exception)));
+    }
+    stored.specs
 }
 
 /// The withdrawn exceptions that the service's current spec needs.
 pub fn withdrawn_from(tables: &Tables, service: &Service) -> Vec<String> {
-    let find = |spec| blocked::find(tables, &task_of(service, spec)).ok()?;
+    let find = |spec| blocked::find(tables, &task_of(spec)).ok()?;
     service.spec.as_ref().and_then(find).unwrap_or_default().exceptions
 }
 
@@ -65,20 +79,16 @@ fn future_tasks(tables: &Tables, service: &Service) -> Vec<Task> {
     waiting.sort_by_key(|task| task.spec_version.map(|version| version.index));
     waiting.dedup_by_key(|task| task.spec_version);
     let specs = service.spec.iter().chain(&service.previous_spec);
-    specs
-        .map(|spec| task_of(service, spec))
-        .chain(waiting.into_iter().map(|task| Task::clone(task)))
-        .collect()
+    specs.map(task_of).chain(waiting.into_iter().map(|task| Task::clone(task))).collect()
 }
 
-fn task_of(service: &Service, spec: &ServiceSpec) -> Task {
+fn task_of(spec: &ServiceSpec) -> Task {
     // Old clients name the networks outside of the task's spec.
     let networks = spec.networks.iter().map(|config| NetworkAttachment {
         network: Some(Network { id: config.target.clone(), ..Default::default() }.into()),
         ..Default::default()
     });
     Task {
-        service_id: service.id.clone(),
         spec: spec.task.clone(),
         service_annotations: spec.annotations.clone(),
         networks: networks.collect(),

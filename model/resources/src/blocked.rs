@@ -42,12 +42,10 @@ pub fn digest(task: &Task) -> Vec<u8> {
 
 /// The entry that blocks this task.
 pub fn find(tables: &Tables, task: &Task) -> Result<Option<BlockedSpec>, ReadError> {
-    let Some(stack) = task.service_annotations.as_ref().and_then(|own| own.labels.get(STACK))
-    else {
-        return Ok(None);
-    };
+    let Some(service) = &task.service_annotations else { return Ok(None) };
+    let Some(stack) = service.labels.get(STACK) else { return Ok(None) };
     let mut specs = get::<BlockedSpecs>(tables, &[stack])?.unwrap_or_default().specs.into_iter();
-    Ok(specs.find(|spec| spec.service_id == task.service_id && spec.digest == digest(task)))
+    Ok(specs.find(|spec| spec.service_name == service.name && spec.digest == digest(task)))
 }
 
 /// Why this task must not get a node.

@@ -4545,8 +4545,9 @@ pub struct BlockedSpecs {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BlockedSpec {
+    /// The entry outlasts its service, which may be restored.
     #[prost(string, tag = "1")]
-    pub service_id: ::prost::alloc::string::String,
+    pub service_name: ::prost::alloc::string::String,
     /// SHA-256 of what the spec gives a container.
     #[prost(bytes = "bytes", tag = "2")]
     pub digest: ::prost::bytes::Bytes,

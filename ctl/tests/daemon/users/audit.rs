@@ -53,6 +53,14 @@ async fn every_change_and_every_read_of_keys_is_recorded_with_its_object() {
         }
         let (path, body, _) =
             route_request(method, pattern, &world.objects("own").await, &admin).await;
+        // A request that the server itself finds invalid makes no call.
+        let body = match *pattern {
+            "/nodes/{id}/update" => r#"{"Role":"manager","Availability":"active"}"#.to_owned(),
+            "/swarm/update" => "{}".to_owned(),
+            // The server refuses these on a running manager, and only that has a log.
+            "/swarm/init" | "/swarm/join" | "/swarm/unlock" => continue,
+            _ => body,
+        };
         let before = records(&world).await.len();
         admin
             .client

@@ -118,6 +118,7 @@ fn each_role_does_its_work_and_is_named_as_the_author() {
                 "operator RestoreRevision shop_web (revision 2) ok",
             ),
             ("skep audit --user deployer --format object", "shop_web (Env)\n"),
+            ("skep audit --object shop:2", "(deployment 2; shop_web: "),
             ("skep audit --user operator --format object", "shop_web (restart)\n"),
             ("skep audit --user viewer --refused --format object", "shop_web (2 replicas)\n"),
             ("skep swarm join-token -q worker && skep audit --limit 1", "GetKeys"),
@@ -266,6 +267,11 @@ async fn users_write_while_a_released_manager_with_users_is_a_member_or_leads() 
             let id = skep(&user, CREATE).unwrap();
             skep(&user, &format!("service rm {}", id.trim())).unwrap();
             assert!(skep(&user, "user create late").is_err());
+            let root = |words: &str| skep(&[], &format!("--socket {} {words}", socket.display()));
+            root("stack allow own sysctls").unwrap();
+            let is_refused = root("stack disallow own sysctls")
+                .is_err_and(|why| why.contains("skep raft transfer"));
+            assert_eq!(is_refused, leader == "older" && release.name().starts_with("0ce8e15"));
         }
     }
 }

@@ -76,8 +76,18 @@ fn a_withdrawn_exception_starts_no_more_tasks_of_users() {
             (explained, "withdrawn bind=/srv"),
             ("operator: skep service scale shop_of-root=2", "exit 0"),
             ("skep service ls | grep shop_x", "1/2"),
+            ("operator: skep service update -d --force shop_x", "the new tasks could not start"),
             ("skep doctor", "service shop_x cannot start new tasks"),
             ("skep stack allow shop bind=/srv && skep service scale shop_x=2", "exit 0"),
+            (
+                "skep stack disallow shop bind=/srv && skep backup create b && skep service rm shop_x",
+                "exit 0",
+            ),
+            (
+                "skep stack allow shop port=81 && skep backup restore --only service/shop_x b",
+                "exit 0",
+            ),
+            (explained, "withdrawn bind=/srv"),
         ],
     );
 }

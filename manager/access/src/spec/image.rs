@@ -33,7 +33,7 @@ fn auth(container: &ContainerSpec) -> Option<&str> {
 
 /// The login in the header X-Registry-Auth, in one spelling. Clients also send it empty. What
 /// cannot be read counts as a login.
-fn login(auth: &str) -> Option<BTreeMap<String, String>> {
+pub(crate) fn login(auth: &str) -> Option<BTreeMap<String, String>> {
     let json = BASE64_URL_SAFE_NO_PAD.decode(auth.trim_end_matches('=')).unwrap_or_default();
     let Ok(fields) = serde_json::from_slice::<BTreeMap<String, String>>(&json) else {
         return Some([(String::new(), auth.to_owned())].into());

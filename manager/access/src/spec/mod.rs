@@ -28,7 +28,10 @@ use skep_proto::{
 use skep_resources::ReadError;
 use skep_store::{Kind, Object, Tables};
 
-pub(crate) use self::{image::repository, resources::replicas};
+pub(crate) use self::{
+    image::{login, repository},
+    resources::replicas,
+};
 use crate::{
     Refusal,
     policy::{ANY_NAME, Exception, Feature, Policy},

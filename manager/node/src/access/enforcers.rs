@@ -6,6 +6,7 @@ use std::{collections::HashMap, time::Duration};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use skep_api::{has_feature, health};
+use skep_proto::skep::{BlockedSpecs, UpdatePolicyRequest};
 use skep_raft_group::MemberState;
 use tokio::time::{Instant, timeout};
 use tonic::Status;
@@ -17,6 +18,8 @@ const ANSWER_LIFETIME: Duration = Duration::from_secs(2);
 
 /// A manager that does not answer delays a write for no longer.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The same for the leader, without which the write fails anyway.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The last answer of each member by its raft ID, and when it was last asked.
 #[derive(Default)]
@@ -40,21 +43,34 @@ impl Access {
         })
     }
 
-    /// Fails if the leader is a manager that cannot store users.
-    pub async fn check_leader_has_users(&self) -> Result<(), Status> {
+    /// Fails if the leader is known to lack a feature, and so cannot do `what`.
+    pub async fn check_leader_has(&self, feature: &str, what: &str) -> Result<(), Status> {
         let members = self.group.members();
-        let own = members.iter().find(|member| member.raft_id == self.group.own_raft_id());
+        let own = members
+            .iter()
+            .find(|member| member.raft_id == self.group.own_raft_id() && !member.leader);
         let Some((own, leader)) = own.zip(members.iter().find(|member| member.leader)) else {
             return Ok(());
         };
-        if self.enforces(leader).await != Some(false) {
+        let answer = timeout(LEADER_TIMEOUT, has_feature(&self.pool, &leader.addr, feature)).await;
+        if !matches!(answer, Ok(Ok(false))) {
             return Ok(());
         }
         Err(Status::failed_precondition(format!(
-            "the leader at {} is a stock or older manager, and cannot change users; make this \
-             manager the leader with 'skep raft transfer {}', then repeat the command",
+            "the leader at {} is a stock or older manager, and cannot {what}; make this manager \
+             the leader with 'skep raft transfer {}', then repeat the command",
             leader.addr, own.node_id
         )))
+    }
+
+    /// An older leader would store the policy, but neither block nor release the specs.
+    pub async fn check_policy_update(&self, request: &UpdatePolicyRequest) -> Result<(), Status> {
+        let has_blocked =
+            skep_resources::stored::<BlockedSpecs>(&self.store.view(), &[&request.stack]).is_some();
+        if request.remove.is_empty() && !has_blocked {
+            return Ok(());
+        }
+        self.check_leader_has(health::WITHDRAWALS, "enforce withdrawn exceptions").await
     }
 
     async fn enforces(&self, member: &MemberState) -> Option<bool> {

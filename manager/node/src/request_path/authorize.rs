@@ -7,6 +7,7 @@ use std::{
     net::IpAddr,
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use futures::{FutureExt as _, future::BoxFuture};
@@ -23,7 +24,8 @@ use skep_client::{
     backend::DirectCall, channel::BROWSER_ADDR, entrance::Entrance, identity::Identity,
 };
 use skep_proto::{roles::Permission, skep::SignInRequest};
-use skep_services::deployments::REQUEST_BYTES_MAX;
+use skep_services::deployments::{self, REQUEST_BYTES_MAX};
+use tokio::time::timeout;
 use tonic::{Code, Status, body::Body};
 use tower::{Service, ServiceExt as _};
 
@@ -43,6 +45,9 @@ const GET_STATUS: &str = "/skep.v1.Daemon/GetStatus";
 
 const GET_DEVICE_CODE: &str = "/skep.v1.Authentication/GetDeviceCode";
 const SIGN_IN: &str = "/skep.v1.Authentication/SignIn";
+
+/// How long a refusal waits for the request.
+const REFUSED_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
 pub(super) struct Authorize<S> {
@@ -173,6 +178,9 @@ impl Call {
             }
             self.access.count_failure(self.source, status.code());
         }
+        if let Some(changes) = deployments::audit::summary(response.headers()) {
+            self.target.object = format!("{} ({changes})", self.target.object);
+        }
         let outcome = Outcome::of(status.as_ref());
         if self.is_audited || matches!(outcome, Outcome::Refused(_)) {
             self.record(
@@ -199,24 +207,23 @@ impl Call {
         let principal = match self.rule.need {
             Need::Anybody => return self.admit_anybody(request).await.map(|()| None),
             _ if self.identity == Identity::Root => None,
-            need => {
-                let admitted = self.access.admit(&self.identity, self.source, need).await;
-                if self.is_audited
-                    && self.route.is_unary()
-                    && admitted
-                        .as_ref()
-                        .is_err_and(|status| status.code() == Code::PermissionDenied)
-                {
-                    // The refusal is recorded with its object.
-                    let user = self.access.principal(&self.identity).ok();
-                    let _ = self.decode(request, user.as_ref()).await;
+            need => match self.access.admit(&self.identity, self.source, need).await {
+                Err(status) if status.code() == Code::PermissionDenied => {
+                    return Err(self.detailed_refusal(request).await.unwrap_or(status));
                 }
-                Some(admitted?)
-            }
+                admitted => Some(admitted?),
+            },
         };
         let is_restricted = principal.as_ref().is_some_and(|principal| !principal.is_admin());
-        if (is_restricted || self.is_audited)
-            && let Some(decoded) = self.decode(request, principal.as_ref()).await?
+        let decoded = if is_restricted || self.is_audited {
+            self.decode(request, principal.as_ref()).await?
+        } else {
+            None
+        };
+        if let Some(update) = decoded.as_ref().and_then(Decoded::get) {
+            self.access.check_policy_update(update).await?;
+        }
+        if let Some(decoded) = decoded
             && principal.as_ref().is_some_and(|own| {
                 is_restricted && self.access.with_scope(own, |scope| decoded.check(scope)).is_err()
             })
@@ -236,6 +243,19 @@ impl Call {
             self.access.check_enforcers().await?;
         }
         Ok(principal)
+    }
+
+    /// For a user who may not call the method at all. The request tells the object for the audit
+    /// log, and the role and the stack that would be enough.
+    async fn detailed_refusal(&mut self, request: &mut Request<Body>) -> Option<Status> {
+        let user = self.access.principal(&self.identity).ok()?;
+        let decoded = timeout(REFUSED_REQUEST_TIMEOUT, self.decode(request, Some(&user)))
+            .await
+            .ok()?
+            .ok()??;
+        let refusal =
+            Status::from(self.access.with_scope(&user, |scope| decoded.check(scope)).err()?);
+        Some(refusal).filter(|status| status.code() == Code::PermissionDenied)
     }
 
     /// Throttles the calls for which a provider is asked. An ID token is checked first, so that a

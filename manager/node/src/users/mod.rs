@@ -65,12 +65,11 @@ impl UsersService {
     ) -> Result<Response<R>, Status> {
         match self.access.store.update(transaction).await.map_err(ControlError::from) {
             // A follower gets the call if the leader does not know the method.
-            Err(refused @ ControlError::Refused(Refusal::NotLeader)) => Err(self
-                .access
-                .check_leader_has_users()
-                .await
-                .err()
-                .unwrap_or_else(|| refused.into())),
+            Err(refused @ ControlError::Refused(Refusal::NotLeader)) => {
+                let checked =
+                    self.access.check_leader_has(skep_api::health::USERS, "change users").await;
+                Err(checked.err().unwrap_or_else(|| refused.into()))
+            }
             written => Ok(Response::new(written?)),
         }
     }

@@ -9,7 +9,7 @@ use skep_proto::{
     swarmkit::Service,
 };
 use skep_resources::users;
-use skep_store::{Tables, Tx};
+use skep_store::{By, Tables, Tx};
 
 use super::accounts::save;
 
@@ -49,11 +49,14 @@ pub(super) fn update(
 }
 
 fn blocked_warning(tables: &Tables, blocked: &BlockedSpecs) -> Option<String> {
-    let services =
-        blocked.specs.iter().filter_map(|spec| tables.get_text::<Service>(&spec.service_id));
+    let services = blocked
+        .specs
+        .iter()
+        .filter_map(|spec| tables.find_one::<Service>(By::Name(spec.service_name.clone())));
     let services =
         services.filter(|service| !withdrawal::withdrawn_from(tables, service).is_empty());
     let mut names: Vec<&str> = services.map(|service| names::service(service)).collect();
+    names.sort_unstable();
     names.dedup();
     (!names.is_empty()).then(|| format!(
             "these services need a withdrawn exception, so their tasks keep running, but no new one \

@@ -76,7 +76,8 @@ impl Users for UsersService {
             }
             Ok(())
         };
-        let notes = self.revoke(Revoked::User(&request.name), remove).await?;
+        let mut notes = self.revoke(Revoked::User(&request.name), remove).await?;
+        notes.extend(case_warning(&self.access.store.view(), &request.name));
         Ok(Response::new(skep::RemoveUserResponse { notes }))
     }
 
@@ -89,7 +90,10 @@ impl Users for UsersService {
         self.write(|tx| accounts::add_grant(tx, &request.name, grant.clone())).await?;
         let warning = match self.access.check_enforcers().await {
             Err(obstacle) => Some(obstacle.message().to_owned()),
-            Ok(()) => stack_warning(&self.access.store.view(), &grant),
+            Ok(()) => {
+                let view = self.access.store.view();
+                case_warning(&view, &request.name).or_else(|| stack_warning(&view, &grant))
+            }
         };
         Ok(Response::new(skep::AddGrantResponse { warning: warning.unwrap_or_default() }))
     }
@@ -175,6 +179,7 @@ impl Users for UsersService {
         request: Request<skep::GetPolicyRequest>,
     ) -> Result<Response<skep::StackPolicy>, Status> {
         let request = request.into_inner();
+        check_stack(&request.stack)?;
         let policy = users::policy(&*self.read().await?, &request.stack);
         Ok(Response::new(policy.map_err(ControlError::from)?))
     }
@@ -233,6 +238,14 @@ impl Users for UsersService {
         }
         Ok(Response::new(skep::RemoveProviderResponse { notes }))
     }
+}
+
+/// The names of providers have the letter case that the provider sends.
+fn case_warning(tables: &Tables, name: &str) -> Option<String> {
+    provider_of(name)?;
+    let mut users = skep_resources::list::<User>(tables, &[]).flatten();
+    let other = users.find(|user| user.name != name && user.name.eq_ignore_ascii_case(name))?;
+    Some(format!("{} differs in letter case, and is not changed", bare(&other.name)))
 }
 
 /// What the user would otherwise find out at their first change of the stack.

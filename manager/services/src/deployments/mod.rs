@@ -6,6 +6,7 @@
 //! users who lose their rights.
 
 mod apply;
+pub mod audit;
 pub mod revocation;
 mod run;
 mod service;

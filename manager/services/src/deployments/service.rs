@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 use zeroize::Zeroizing;
 
-use super::{Deployer, apply::Writer, revocation, validate, with_swarm};
+use super::{Deployer, apply::Writer, audit, revocation, validate, with_swarm};
 
 /// The largest request: the content of a stack, and as much for its secrets and configs.
 pub const REQUEST_BYTES_MAX: usize = 2 * CONTENT_BYTES_MAX;
@@ -102,13 +102,10 @@ impl Deployer {
         let _lock = self.stacks.lock(&request.stack).await;
         let stale = skep_deployer::remove_stale(&self.store.view(), &request.stack);
         self.write(&stale.map_err(refused)?).await?;
-        let Plan { mut changes, writes, .. } = self.plan(author.clone(), request).await?;
+        let Plan { changes, writes, .. } = self.plan(author.clone(), request).await?;
         let planned = changes.deployment.clone().unwrap_or_default();
         let check = |tx: &Tx| revocation::check_author(tx, &author, &planned);
         self.write_as(&writes, &Writer { precondition: Some(&check), ..Writer::default() }).await?;
-        for service in &mut changes.services {
-            (service.old, service.new) = (None, None);
-        }
         Ok(changes)
     }
 
@@ -153,7 +150,7 @@ impl Deployments for DeploymentsService {
         // Once the request is complete, a client that goes away does not leave it half written.
         let deployer = self.deployer.clone();
         let submitted = tokio::spawn(async move { deployer.submit(author, request).await }).await;
-        submitted.map_err(|error| Status::unavailable(error.to_string()))?.map(Response::new)
+        submitted.map_err(|error| Status::unavailable(error.to_string()))?.map(audit::response)
     }
 
     async fn wait_deployment(

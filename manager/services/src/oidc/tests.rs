@@ -103,8 +103,11 @@ async fn only_a_verified_address_names_its_owner_with_either_client_authenticati
             assert!(result.ends_with(expected), "{result}");
         }
     }
-    let token =
-        jsonwebtoken::encode(&Header::default(), &json!({}), &EncodingKey::from_secret(b"s"));
+    let token = jsonwebtoken::encode(
+        &Header::default(),
+        &json!({}),
+        &EncodingKey::from_secret(b"s").unwrap(),
+    );
     assert!(
         id_token::header(&token.unwrap()).unwrap_err().message().contains("HS256; at the provider")
     );

@@ -93,6 +93,9 @@ pub fn next_service(
         SpecChange::Update | SpecChange::Revert => advanced(old, spec),
     };
     service.spec = service.spec.map(|asked| stored_spec(&current, &asked, change));
+    if change != SpecChange::Rollback {
+        check_not_withdrawn(tables, old, &service)?;
+    }
     let canary = match change {
         SpecChange::Update => {
             check_keeps_a_node(tables, old, &service)?;
@@ -150,6 +153,20 @@ fn check_keeps_a_node(tables: &Tables, old: &Service, new: &Service) -> Result<(
         )));
     }
     Ok(())
+}
+
+/// Tasks must not be replaced by ones that cannot start.
+fn check_not_withdrawn(tables: &Tables, old: &Service, new: &Service) -> Result<(), ControlError> {
+    let withdrawn = skep_access::withdrawal::withdrawn_from(tables, new);
+    let task = |service: &Service| as_written(service.clone()).spec?.task;
+    if withdrawn.is_empty() || task(old) == task(new) {
+        return Ok(());
+    }
+    Err(ControlError::argument(format!(
+        "the new tasks could not start, because an administrator has withdrawn {}; deploy the \
+         service without that, or see 'skep stack allow'",
+        withdrawn.join(", ")
+    )))
 }
 
 /// What the control loops cannot follow, since they see only the present spec.

@@ -30,7 +30,7 @@ async fn deployer(world: &World) -> Author {
 
 async fn allow(world: &World, exceptions: &[&str]) {
     let exceptions = exceptions.iter().map(|text| text.to_string()).collect();
-    let policy = StackPolicy { stack: "shop".into(), exceptions };
+    let policy = StackPolicy { warnings: Vec::new(), stack: "shop".into(), exceptions };
     world.store.update(|tx| skep_resources::save(tx, &policy)).await.unwrap();
 }
 

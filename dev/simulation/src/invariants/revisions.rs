@@ -1,9 +1,9 @@
-//! Each spec that is replaced becomes a revision, and scaling does not. At most ten are kept, with
-//! the last that worked.
+//! Each spec that is replaced becomes a revision, and scaling or a restart does not. At most ten
+//! are kept, with the last that worked.
 
 use skep_proto::{
     skep::ServiceRevision,
-    swarmkit::{Service, ServiceSpec},
+    swarmkit::{Service, ServiceSpec, TaskSpec},
 };
 use skep_resources::revision::list;
 use skep_store::Object as _;
@@ -24,7 +24,9 @@ pub fn check(change: &Change) -> Result<(), Violation> {
         let unscaled = |spec: &Option<ServiceSpec>| {
             spec.clone().map(|spec| ServiceSpec { mode: None, ..spec })
         };
-        let wrong = if task_spec(old) != task_spec(new) && !after.iter().any(has_old_task) {
+        let unforced =
+            |service| task_spec(service).map(|spec| TaskSpec { force_update: 0, ..spec.clone() });
+        let wrong = if unforced(old) != unforced(new) && !after.iter().any(has_old_task) {
             "its last spec is no revision"
         } else if after.last().is_some_and(|last| unscaled(&last.spec) == unscaled(&new.spec)) {
             "two revisions differ at most in their replicas"

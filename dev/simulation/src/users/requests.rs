@@ -1,6 +1,7 @@
 //! What the deployer asks for. Much of it is not allowed.
 
 use rand::{Rng as _, rngs::StdRng, seq::IteratorRandom as _};
+use skep_agent::simulated::script;
 use skep_objects::{labels, names, service::is_job_spec};
 use skep_proto::{
     skep::{
@@ -100,6 +101,10 @@ fn create(name: &str, number: u32, rng: &mut StdRng) -> Call {
 /// A stack whose last service is written some seconds after the first.
 fn deploy(number: u32, rng: &mut StdRng) -> Call {
     let mut file = specs::stack(number, rng);
+    file.services
+        .iter_mut()
+        .flat_map(|service| &mut service.spec)
+        .for_each(move_script_to_variable);
     file.services[2].spec.iter_mut().for_each(|spec| release(spec, number, rng));
     let source =
         Some(if rng.random_bool(0.2) { Source::RollbackTo(0) } else { Source::File(file) });
@@ -118,6 +123,7 @@ fn release(spec: &mut ServiceSpec, number: u32, rng: &mut StdRng) {
         pick(rng, &["", "", "run=2s exit=1", "fail=prepare"])
     };
     specs::set_image(spec, number, script);
+    move_script_to_variable(spec);
     set_label(spec, labels::STACK, if rng.random_bool(0.05) { OTHER_STACK } else { STACK });
     if rng.random_bool(0.2) {
         return;
@@ -134,4 +140,11 @@ fn release(spec: &mut ServiceSpec, number: u32, rng: &mut StdRng) {
         ..Default::default()
     }));
     container.capability_add = Vec::from_iter(rng.random_bool(0.2).then(|| "NET_ADMIN".to_owned()));
+}
+
+/// A deployer may not set the script's label.
+fn move_script_to_variable(spec: &mut ServiceSpec) {
+    let container = container_of(spec);
+    let text = container.labels.remove(script::LABEL).unwrap_or_default();
+    container.env = vec![format!("{}={text}", script::VARIABLE)];
 }

@@ -103,7 +103,9 @@ mod tests {
         let route =
             Regex::new(r#"\.route\(\s*"([^"]+)",\s*((?:\.?[a-z]+\([^()]*\)\s*)+)"#).unwrap();
         let method = Regex::new(r"([a-z]+)\(").unwrap();
-        let mut routed = BTreeSet::new();
+        // The fallback answers these.
+        let inspected = ["/images/{*name}/json", "/plugins/{*name}/json", "/volumes/{id}"];
+        let mut routed = BTreeSet::from(inspected.map(|path| format!("GET {path}")));
         for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/server")).unwrap() {
             let source = fs::read_to_string(file.unwrap().path()).unwrap_or_default();
             for found in route.captures_iter(&source) {
@@ -123,7 +125,15 @@ mod tests {
     #[test]
     fn a_path_matches_whole() {
         assert_eq!(needed(&Method::GET, "/services/web"), Discover);
-        for path in ["/services/", "/services/web/archive", "/containers/json", "/servicesx", "/"] {
+        for path in [
+            "/services/",
+            "/services/web/archive",
+            "/containers/json",
+            "/images/json",
+            "/images/a/get",
+            "/servicesx",
+            "/",
+        ] {
             assert_eq!(needed(&Method::GET, path), Administer, "{path}");
         }
         assert_eq!(needed(&Method::POST, "/services/web"), Administer);

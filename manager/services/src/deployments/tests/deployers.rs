@@ -45,7 +45,9 @@ async fn one_refusal_names_all_missing_exceptions() {
     let refusal = world.deployer.submit(deployer(&world).await, request).await.unwrap_err();
     assert_eq!(
         refusal.message(),
-        "service shop_b: publishing port 80 is not allowed; an administrator can run 'skep stack allow shop port=80 placement port=81'"
+        "service shop_b: publishing port 80 is not allowed; a global mode is not allowed; \
+         service shop_c: publishing port 81 is not allowed; \
+         an administrator can run 'skep stack allow shop port=80 placement port=81'"
     );
     assert!(world.specs().is_empty());
 }

@@ -20,12 +20,15 @@ use crate::{
 
 /// Whether the newest task that holds the slot, or is tried again, has the service's new spec.
 pub(crate) fn is_canary(tables: &Tables, service: &Service, tasks: &[&Arc<Task>]) -> bool {
-    let age =
-        |task: &&Arc<Task>| (created_at(task), task.spec_version.map(|version| version.index));
-    let newest = holders(service, tasks)
-        .into_iter()
-        .max_by_key(age)
-        .or_else(|| retried_task(service, tasks));
+    let holders = holders(service, tasks);
+    // A task that is unchanged since before the update is older, also if a clock was set back.
+    let record = (holders.len() > 1).then(|| skep_resources::canary::get(tables, service).ok()?);
+    let began = record.flatten().map_or(0, |record| record.since_version);
+    let age = |task: &&Arc<Task>| {
+        let written = task.meta.and_then(|meta| meta.version).unwrap_or_default().index;
+        (written > began, created_at(task), task.spec_version.map(|version| version.index))
+    };
+    let newest = holders.into_iter().max_by_key(age).or_else(|| retried_task(service, tasks));
     newest.is_some_and(|task| !is_dirty(service, task, node_of(task, tables)))
 }
 

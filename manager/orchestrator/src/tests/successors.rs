@@ -263,3 +263,17 @@ async fn an_old_task_is_restarted_while_its_successor_finds_no_node() {
     world.pass(seconds(60)).await;
     assert_eq!(world.running_images(web), "large");
 }
+
+#[tokio::test]
+async fn a_canary_is_newer_than_a_task_of_a_clock_that_was_ahead() {
+    let mut spec = replicated(1);
+    set_label(&mut spec, skep_objects::labels::CANARY, "1");
+    let Scene { mut world, web, .. } = Scene::new(spec).await;
+    world.update_with_canary(web, |spec| set_image(spec, "slow")).await;
+    world.pass(seconds(1)).await;
+    let mut tasks = world.wanted(web);
+    let ahead = Some((world.clock.now() + seconds(600)).into());
+    Arc::make_mut(&mut tasks[0]).meta.as_mut().unwrap().created_at = ahead;
+    let (view, service) = (world.store.view(), world.service(web));
+    assert!(crate::canary::slots::is_canary(&view, &service, &[&tasks[1], &tasks[0]]));
+}

@@ -1,4 +1,4 @@
-//! The exceptions that amount to root on a node.
+//! The exceptions that amount to root on a node, or that also restrict a stack.
 
 use std::path::{Component, Path};
 
@@ -38,12 +38,17 @@ const ROOT_CAPABILITIES: &[&str] = &[
 ];
 
 impl Exception {
-    /// The warning for an exception that amounts to root.
+    /// The warning for an exception that does more than its name says.
     pub fn warning(&self) -> Option<String> {
         let is_root = match self {
             Exception::Bind { path, is_read_only } => is_root_path(Path::new(path), *is_read_only),
             Exception::Shared(Kind::Network, name) => name == "host",
             Exception::Capability(name) => ROOT_CAPABILITIES.contains(&name.as_str()),
+            Exception::Cpus(_) | Exception::Memory(_) => {
+                return Some(format!(
+                    "with {self}, each task of the stack needs a limit within that"
+                ));
+            }
             _ => false,
         };
         is_root.then(|| format!("{self} can make the stack's deployers root on a node"))

@@ -30,6 +30,7 @@ networks:
             (allow, warning),
             (deploy, "exit 0"),
             (&cronjob, "allow shop replicas=150"),
+            ("skep stack allow shop memory=9G", "needs a limit"),
         ],
     );
 }
@@ -88,6 +89,8 @@ fn a_withdrawn_exception_starts_no_more_tasks_of_users() {
                 "exit 0",
             ),
             (explained, "withdrawn bind=/srv"),
+            ("deployer: skep service update --mount-rm /a shop_x", "exit 0"),
+            ("skep service rollback shop_x", "the new tasks could not start"),
         ],
     );
 }

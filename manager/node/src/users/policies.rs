@@ -42,7 +42,7 @@ pub(super) fn update(
         && checked_before.as_ref() != Err(&refusal)
     {
         policy.warnings.push(format!(
-            "services keep what they have, but their next deploy is refused: {refusal}"
+            "services keep what they have, but deployers cannot change them: {refusal}"
         ));
     }
     Ok(policy)

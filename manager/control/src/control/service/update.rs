@@ -8,6 +8,7 @@ use skep_objects::{
     service::{is_global, is_job, is_job_spec},
     settings::ServiceSettings,
     spec_change::stored_spec,
+    update_phase::UpdatePhase,
 };
 use skep_orchestrator::{
     canary::{self, BeginError},
@@ -93,7 +94,8 @@ pub fn next_service(
         SpecChange::Update | SpecChange::Revert => advanced(old, spec),
     };
     service.spec = service.spec.map(|asked| stored_spec(&current, &asked, change));
-    if change != SpecChange::Rollback {
+    // The rollback of an unfinished update keeps the old tasks that are left.
+    if change != SpecChange::Rollback || UpdatePhase::of(old).has_ended() {
         check_not_withdrawn(tables, old, &service)?;
     }
     let canary = match change {

@@ -350,7 +350,13 @@ fn was_not_sent(error: &(dyn Error + 'static)) -> bool {
     causes(error).any(|cause| {
         cause.is::<tonic::ConnectError>()
             || cause.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_canceled)
+            || cause.downcast_ref::<h2::Error>().is_some_and(is_after_goaway)
     })
+}
+
+/// A leader that stops names the last call that it handles. Only later calls get this error.
+fn is_after_goaway(error: &h2::Error) -> bool {
+    error.is_go_away() && error.is_remote() && error.reason() == Some(h2::Reason::NO_ERROR)
 }
 
 fn is_timeout(error: &(dyn Error + 'static)) -> bool {

@@ -139,7 +139,12 @@ async fn write(
                 acknowledged.fetch_add(1, Relaxed);
                 written.acknowledged.insert(name)
             }
-            Ok(Err(_)) | Err(_) => written.unknown.insert(name),
+            failure => {
+                if written.unknown.is_empty() {
+                    println!("the first failed write, {name}: {failure:?}");
+                }
+                written.unknown.insert(name)
+            }
         };
         tokio::time::sleep(WRITE_INTERVAL).await;
     }

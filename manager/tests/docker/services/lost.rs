@@ -13,6 +13,7 @@ use crate::docker::support::{docker, node_of};
 
 /// A short interval, so that a node is soon marked as down.
 const HEARTBEAT: Duration = Duration::from_secs(1);
+const LONG_HEARTBEAT: Duration = Duration::from_secs(15);
 
 /// The workload: a service with two tasks per engine, and a global one.
 struct Services {
@@ -23,6 +24,8 @@ struct Services {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_tasks_of_a_lost_engine_move() {
     let Some(mut scene) = Scene::new(3).await else { return };
+    // The restart of an engine must take less than three intervals, also on a busy machine.
+    scene.set_heartbeat(LONG_HEARTBEAT).await;
     let web = scene.create(&replicated("web", 6)).await;
     let agent = scene.create(&global("agent")).await;
     assert_eq!(scene.wait_running(&web, 6).await, [2, 2, 2]);

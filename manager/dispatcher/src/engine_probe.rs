@@ -135,7 +135,7 @@ async fn ask(leadership: &Leadership, session: Arc<Session>, is_new: bool) {
 
 /// The result of a probe of a gossip port.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Answer {
+pub(super) enum Answer {
     /// An engine listens there.
     Open,
     /// The machine is up, and no engine listens.
@@ -144,7 +144,7 @@ enum Answer {
     Silence,
 }
 
-async fn probe_port(addr: IpAddr) -> Answer {
+pub(super) async fn probe_port(addr: IpAddr) -> Answer {
     let addr = SocketAddr::new(addr, GOSSIP_PORT).to_string();
     match timeout(CONNECT_TIMEOUT, Stream::connect(&addr)).await {
         Ok(Ok(_)) => Answer::Open,

@@ -28,6 +28,7 @@ mod docker_socket;
 mod engine_probe;
 mod fan_out;
 mod forwarders;
+mod gossip_contacts;
 mod leadership;
 mod listening_time;
 mod liveness;

@@ -9,6 +9,7 @@ use tokio::{sync::watch, time::timeout};
 use tonic::Status;
 
 use super::{
+    gossip_contacts::Contacts,
     leadership::Leadership,
     session_message::ClusterInfo,
     sessions::{End, Session, Signal},
@@ -26,6 +27,8 @@ struct SessionStream {
     // Version of the node object and cluster information of the last message.
     sent: Option<(Option<u64>, Arc<ClusterInfo>)>,
     over: Option<End>,
+    /// What the last message had besides the managers.
+    contacts: Option<Box<Contacts>>,
 }
 
 /// A session's messages: one at once, and one whenever the node object, the managers, the keys or
@@ -47,7 +50,15 @@ pub(super) fn session(
         });
     }
     let (signal, cluster_info) = (session.signal(), leadership.cluster_info.subscribe());
-    let state = SessionStream { leadership, session, signal, cluster_info, sent: None, over: None };
+    let state = SessionStream {
+        leadership,
+        session,
+        signal,
+        cluster_info,
+        sent: None,
+        over: None,
+        contacts: None,
+    };
     stream::unfold(Some(state), |state| async { state?.next().await }).boxed()
 }
 
@@ -56,10 +67,16 @@ impl SessionStream {
         if let Some(end) = self.over {
             return Some((Err(end.into()), None));
         }
-        if self.sent.is_none() {
+        // The futures are boxed, because each of thousands of streams would have their size.
+        if let Some(contacts) = self.contacts.take() {
+            Box::pin(contacts.used()).await;
+            self.sent = None;
+        } else if self.sent.is_none() {
             // A new cluster briefly has no network keys, and engines fail without them.
             let keys = self.cluster_info.wait_for(|cluster_info| !cluster_info.keys.is_empty());
             let _ = timeout(KEYS_TIMEOUT, keys).await;
+            let contacts = Box::pin(Contacts::for_node(&self.leadership, self.session.node));
+            self.contacts = contacts.await.map(Box::new);
         }
         loop {
             let end = self.signal.borrow_and_update().end;
@@ -70,7 +87,10 @@ impl SessionStream {
                 (None, Some(node)) => {
                     let looked_at = (version(node.meta.as_ref()), cluster_info.clone());
                     if self.sent.as_ref() != Some(&looked_at) {
-                        let message = cluster_info.message(&self.session.id, node);
+                        let mut message = cluster_info.message(&self.session.id, node);
+                        message
+                            .managers
+                            .extend(self.contacts.iter().flat_map(|own| own.peers.clone()));
                         self.session.load_balancers.lock().announce(node);
                         self.sent = Some(looked_at);
                         return Some((Ok(message), Some(self)));

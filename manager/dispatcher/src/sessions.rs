@@ -150,7 +150,6 @@ impl Sessions {
     }
 
     /// The node's session.
-    #[cfg(test)]
     pub fn of(&self, node: &NodeId) -> Option<Arc<Session>> {
         self.by_node.get(node).map(|session| session.clone())
     }

@@ -178,7 +178,9 @@ fn ipam_conditions(error: &IpamError) -> Vec<WakeCondition> {
         IpamError::AddressInUse { network, address, .. } => {
             vec![WakeCondition::NamedAddress(*network, *address)]
         }
-        IpamError::DefaultPoolsExhausted { .. } | IpamError::Overlap { .. } => {
+        IpamError::DefaultPoolsExhausted { .. }
+        | IpamError::NoSubnetOfSize { .. }
+        | IpamError::Overlap { .. } => {
             vec![WakeCondition::AnyNetworkRemoved]
         }
         IpamError::UnknownNetwork { network } => vec![WakeCondition::Network(*network)],

@@ -123,13 +123,21 @@ fn overlay(
         let driver = driver.name.clone();
         return Err(BlockReason::UnknownIpam { network: name(network).into_owned(), driver });
     }
-    let configs = configs(network);
+    let is_new = network.ipam.as_ref().is_none_or(|ipam| ipam.configs.is_empty());
+    let mut configs = configs(network);
+    if is_new {
+        // Engines take the first address of a node for an IPv4 address.
+        configs.sort_by_key(|config| config.subnet.contains(':'));
+    }
     let requests = configs.iter().map(|config| request(network, config));
-    let requests = requests.collect::<Result<Vec<SubnetRequest>, BlockReason>>()?;
+    let mut requests = requests.collect::<Result<Vec<SubnetRequest>, BlockReason>>()?;
     let addresses = |source| BlockReason::Addresses {
         network: name(network).into_owned(),
         source: Box::new(source),
     };
+    if is_new {
+        allocations.ipam.choose_subnets(id, &mut requests).map_err(addresses)?;
+    }
     let subnets = allocations.ipam.add_network(id, &requests).map_err(addresses)?;
     let mut options = spec.driver_config.as_ref().map(|d| d.options.clone()).unwrap_or_default();
     let own = network.driver_state.iter().flat_map(|driver| &driver.options);

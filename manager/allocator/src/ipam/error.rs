@@ -40,6 +40,19 @@ pub enum IpamError {
         /// The pools.
         pools: Vec<IpNet>,
     },
+    /// The default pools have no free subnet of the requested family and size.
+    #[error(
+        "network {network}: the default address pools {} have no free subnet like {size}; choose a smaller one, or name a subnet",
+        list(pools)
+    )]
+    NoSubnetOfSize {
+        /// The network that asked.
+        network: NetworkId,
+        /// The request, such as `0.0.0.0/26`.
+        size: IpNet,
+        /// The pools.
+        pools: Vec<IpNet>,
+    },
     /// The subnet is not the network's alone.
     #[error(
         "network {network}: subnet {subnet} overlaps {other} of network {holder}; choose another subnet"
@@ -161,6 +174,7 @@ impl IpamError {
         match self {
             IpamError::PoolExhausted { network, .. }
             | IpamError::DefaultPoolsExhausted { network, .. }
+            | IpamError::NoSubnetOfSize { network, .. }
             | IpamError::Overlap { network, .. }
             | IpamError::AddressInUse { network, .. }
             | IpamError::OutsideSubnets { network, .. }

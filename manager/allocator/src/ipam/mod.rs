@@ -140,6 +140,27 @@ impl Ipam {
         }
     }
 
+    /// Replaces each subnet that gives only a size, such as `0.0.0.0/26`, by a free one of the
+    /// default pools.
+    pub fn choose_subnets(
+        &self,
+        network: NetworkId,
+        requests: &mut [SubnetRequest],
+    ) -> Result<(), IpamError> {
+        let subnets = requests.iter_mut().filter_map(|request| request.subnet.as_mut());
+        let (sizes, named): (Vec<_>, Vec<_>) = subnets.partition(|net| net.addr().is_unspecified());
+        let mut own: Vec<IpNet> = named.into_iter().map(|net| net.trunc()).collect();
+        for size in sizes {
+            *size = self.space.find_like(size, &own).ok_or_else(|| IpamError::NoSubnetOfSize {
+                network,
+                size: *size,
+                pools: self.space.pools.pools().to_vec(),
+            })?;
+            own.push(*size);
+        }
+        Ok(())
+    }
+
     /// Removes a network and all its addresses. Does nothing if it is unknown.
     pub fn remove_network(&mut self, network: &NetworkId) {
         for addresses in self.networks.remove(network).unwrap_or_default() {

@@ -175,6 +175,25 @@ impl AddressSpace {
         Some(block)
     }
 
+    /// The first free subnet of the pools that has the family and the size of `size`, and overlaps
+    /// none of `others`.
+    pub fn find_like(&self, size: &IpNet, others: &[IpNet]) -> Option<IpNet> {
+        let (family, prefix) = (Family::of(size), size.prefix_len());
+        let fits = |pool: &&IpNet| Family::of(pool) == family && pool.prefix_len() <= prefix;
+        self.pools.pools.iter().filter(fits).find_map(|pool| {
+            let (mut start, last) = bounds(pool);
+            while start <= last {
+                let candidate = net_at(family, start, prefix);
+                let own = others.iter().copied().find(|other| overlap(other, &candidate));
+                let Some(taken) = own.or(self.overlapping(&candidate).map(|(net, _)| net)) else {
+                    return Some(candidate);
+                };
+                start = bounds(&candidate).1.max(bounds(&taken).1).checked_add(1)?;
+            }
+            None
+        })
+    }
+
     /// The first block of a pool, from this number on, that no subnet reaches into.
     fn free_block(&self, at: usize, from: u128) -> Option<(usize, u128)> {
         let last = self.block_number(at, bounds(&self.pools.pools[at]).1);

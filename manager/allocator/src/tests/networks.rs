@@ -103,7 +103,11 @@ async fn networks_look_as_those_of_a_stock_manager() {
             overlay("typed", vec![config("10.63.0.9/24", "10.63.0.77/28", "10.63.0.1")], &[]),
             id(4106) + " 0 10.63.0.0/24 10.63.0.64/28 10.63.0.1",
         ),
-        (network("mac", "macvlan", false, false), "macvlan; ; ".to_owned()),
+        // IPv4 comes first, and a subnet without an address is taken from the pools.
+(overlay("sized", ["fd00:3::/64", "0.0.0.0/26", "0.0.0.0/23"].map(|net| config(net, "", "")).into(), &[]),
+            "overlay driver.overlay.vxlanid_list=4107,4108,4109; default; 0 10.0.5.0/26  10.0.5.1, \
+             0 10.0.6.0/23  10.0.6.1, 0 fd00:3::/64  fd00:3::1".to_owned()),
+(network("mac", "macvlan", false, false), "macvlan; ; ".to_owned()),
         (network("own", "bridge", false, false), "bridge; ; ".to_owned()),
     ] {
         let id = network.id.clone();

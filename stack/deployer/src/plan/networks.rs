@@ -54,7 +54,9 @@ fn add_subnets<'s>(
     subnets: &mut Vec<(IpNet, &'s str)>,
 ) -> Result<(), Refused> {
     let configs = spec.ipam.iter().flat_map(|ipam| &ipam.configs);
-    for subnet in configs.filter_map(|config| config.subnet.parse::<IpNet>().ok()) {
+    let asked = configs.filter_map(|config| config.subnet.parse::<IpNet>().ok());
+    // A subnet such as 0.0.0.0/26 gives only a size.
+    for subnet in asked.filter(|subnet| !subnet.addr().is_unspecified()) {
         let overlaps =
             |(other, _): &&(IpNet, &str)| other.contains(&subnet) || subnet.contains(other);
         if let Some((_, other)) = subnets.iter().find(overlaps) {

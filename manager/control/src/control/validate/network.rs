@@ -98,6 +98,11 @@ fn ipam_config(config: &IpamConfig) -> Checked {
     ensure(!other, || {
         format!("ipam: subnet {subnet} is not of the family {}", family.as_str_name())
     })?;
+    let has_addresses =
+        !config.range.is_empty() || !config.gateway.is_empty() || !config.reserved.is_empty();
+    ensure(!(subnet.addr().is_unspecified() && has_addresses), || {
+        format!("ipam: {subnet} gives only a size; name the subnet to choose addresses in it")
+    })?;
     if !config.range.is_empty() {
         let Ok(range) = config.range.parse::<IpNet>() else {
             return refuse(format!(
@@ -135,6 +140,7 @@ fn within(subnet: &IpNet, address: &str, what: &str) -> Checked {
 /// The subnets of one network must not overlap: one address could be given twice.
 fn apart(configs: &[IpamConfig]) -> Checked {
     let mut subnets = configs.iter().map(|c| subnet(&c.subnet)).collect::<Checked<Vec<_>>>()?;
+    subnets.retain(|subnet| !subnet.addr().is_unspecified());
     subnets.sort();
     // Sorted by address, a subnet that overlaps any earlier one overlaps its neighbour.
     subnets.windows(2).try_for_each(|pair| {

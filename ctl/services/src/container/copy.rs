@@ -2,6 +2,7 @@
 
 use std::{
     io::{self, BufWriter, Read, Write},
+    os::unix::fs::FileTypeExt as _,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -25,7 +26,8 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_proto::skep::{
-    ContainerCall, ContainerOperation as Operation, TaskContainer, container_frame::Kind,
+    ContainerCall, ContainerHead, ContainerOperation as Operation, TaskContainer,
+    container_frame::Kind,
 };
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -34,13 +36,22 @@ use tokio::{
 };
 use tonic::{Code, Status};
 
-use super::{Chosen, archive, broken, described, find};
+use super::{
+    Chosen, broken, described, find,
+    pack::pack,
+    unpack::{Privileges, unpack},
+};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// Pieces of an archive that wait to be unpacked.
 const QUEUED_MAX: usize = 16;
 /// The bit for a folder in the engine's file modes.
 const MODE_FOLDER: u64 = 1 << 31;
+/// The bits for a device and a socket.
+const MODE_SPECIAL: u64 = 1 << 26 | 1 << 24;
+/// The kernel follows as many symbolic links.
+const LINKS_MAX: usize = 40;
+const NOT_REGULAR: &str = "it is no regular file and no folder";
 
 /// Copy files or folders between this machine and the container of a task
 ///
@@ -51,6 +62,12 @@ const MODE_FOLDER: u64 = 1 << 31;
   skep cp shop_db:/backups/today.sql .
   skep cp ./site/. web.2:/usr/share/nginx/html")]
 pub struct Copy {
+    /// Into a container: give the files to its user. From one: keep devices and setuid bits
+    #[arg(short, long)]
+    archive: bool,
+    /// If the source is a symbolic link, copy what it points to
+    #[arg(short = 'L', long)]
+    follow_link: bool,
     /// Show no progress
     #[arg(short, long)]
     quiet: bool,
@@ -65,6 +82,7 @@ struct ResolvedPath {
     path: String,
     /// `None` if the path does not exist.
     is_folder: Option<bool>,
+    is_special: bool,
 }
 
 /// The task and the path, if the text names a container. A local path with a colon begins with `/`
@@ -103,8 +121,13 @@ impl Copy {
                 described(&container)
             );
         }
-        let transfer =
-            Transfer { backend: session.connection.backend(), container, copied: Arc::default() };
+        let transfer = Transfer {
+            backend: session.connection.backend(),
+            container,
+            is_archive: self.archive,
+            follows_link: self.follow_link,
+            copied: Arc::default(),
+        };
         let shows_progress = !self.quiet && Stream::Err.is_terminal();
         let copying = async {
             if is_upload {
@@ -141,6 +164,8 @@ impl Copy {
 struct Transfer {
     backend: Backend,
     container: TaskContainer,
+    is_archive: bool,
+    follows_link: bool,
     /// Bytes of the archive.
     copied: Arc<AtomicU64>,
 }
@@ -149,20 +174,27 @@ impl Transfer {
     async fn download(&self, path: &str, local: &str) -> Result<(), Failure> {
         let failed =
             |status| broken(format!("copy {path} from {}", described(&self.container)), status);
+        let followed = if self.follows_link {
+            self.resolve(path).await.map_err(failed)?.path
+        } else {
+            path.to_owned()
+        };
         let (_sender, mut receiver) =
-            containers::open(&self.backend, self.call(Operation::GetArchive, path))
+            containers::open(&self.backend, self.call(Operation::GetArchive, &followed))
                 .await
                 .map_err(failed)?;
-        receiver.success().await.map_err(failed)?;
-        let root = own_name(path).map(PathBuf::from);
-        let target =
-            (local != "-").then(|| local_target(local, root.as_deref(), path)).transpose()?;
+        let stat = path_stat(&receiver.success().await.map_err(failed)?).unwrap_or_default();
+        let root = own_name(&followed).map(PathBuf::from);
+        let target = (local != "-")
+            .then(|| local_target(local, own_name(path), has_mode(&stat, MODE_FOLDER)))
+            .transpose()?;
+        let privileges = if self.is_archive { Privileges::Keep } else { Privileges::Drop };
         let (pieces, queue) = mpsc::channel(QUEUED_MAX);
         let unpacking = spawn_blocking(move || {
             let mut archive = Download { queue, piece: Some(Bytes::new()) };
             match target {
                 Some(target) => {
-                    archive::unpack(archive, root.as_deref().map(Path::as_os_str), &target)
+                    unpack(archive, root.as_deref().map(Path::as_os_str), &target, privileges)
                 }
                 None => {
                     io::copy(&mut archive, &mut io::stdout()).and_then(|_| io::stdout().flush())
@@ -203,11 +235,13 @@ impl Transfer {
         let failed =
             |status| broken(format!("copy to {path} in {}", described(&self.container)), status);
         let unreadable = |source| Failure::Input { what: local.to_owned(), source };
+        let source = if self.follows_link { follow_links(local.into()) } else { local.into() };
         let is_folder =
-            local == "-" || std::fs::symlink_metadata(local).map_err(unreadable)?.is_dir();
-        let ResolvedPath { path, is_folder: existing } =
+            local == "-" || std::fs::symlink_metadata(&source).map_err(unreadable)?.is_dir();
+        let ResolvedPath { path, is_folder: existing, is_special } =
             self.resolve(path).await.map_err(failed)?;
         let (folder, name) = match (existing, own_name(&path)) {
+            _ if is_special => return Err(failed(Status::invalid_argument(NOT_REGULAR))),
             (Some(true), _) => (path.as_str(), own_name(local).unwrap_or(".")),
             (None, Some(name)) if local != "-" && (is_folder || !path.ends_with('/')) => {
                 (parent(&path, name), name)
@@ -217,15 +251,18 @@ impl Transfer {
         };
         let mut call = self.call(Operation::PutArchive, folder);
         call.query.push_str("&noOverwriteDirNonDir=true");
+        if self.is_archive {
+            call.query.push_str("&copyUIDGID=true");
+        }
         let (sender, mut receiver) = containers::open(&self.backend, call).await.map_err(failed)?;
         let upload = Upload { sender: sender.clone(), copied: self.copied.clone() };
-        let (source, name) = (PathBuf::from(local), PathBuf::from(name));
+        let name = PathBuf::from(name);
         let packing = spawn_blocking(move || {
             let mut archive = BufWriter::with_capacity(CHUNK_BYTES, upload);
             if source == Path::new("-") {
                 io::copy(&mut io::stdin(), &mut archive).and_then(|_| archive.flush())?
             } else {
-                archive::pack(&source, &name, &mut archive)?
+                pack(&source, &name, &mut archive)?
             }
             archive.get_ref().sender.blocking_send(Kind::End(true));
             io::Result::Ok(())
@@ -255,7 +292,8 @@ impl Transfer {
         }
         Ok(ResolvedPath {
             path: link.unwrap_or_else(|| path.to_owned()),
-            is_folder: found.map(|stat| stat["mode"].as_u64().unwrap_or(0) & MODE_FOLDER != 0),
+            is_special: found.as_ref().is_some_and(|stat| has_mode(stat, MODE_SPECIAL)),
+            is_folder: found.map(|stat| has_mode(&stat, MODE_FOLDER)),
         })
     }
 
@@ -263,10 +301,7 @@ impl Transfer {
         let (_sender, mut receiver) =
             containers::open(&self.backend, self.call(Operation::StatPath, path)).await?;
         let head = receiver.head().await?;
-        let encoded = head.headers.get("x-docker-container-path-stat");
-        match encoded
-            .and_then(|encoded| serde_json::from_slice(&BASE64_STANDARD.decode(encoded).ok()?).ok())
-        {
+        match path_stat(&head) {
             None if head.status != 404 => Err(Status::new(
                 Code::InvalidArgument,
                 "the engine cannot read that path; a part of it may be no folder",
@@ -297,16 +332,35 @@ fn parent<'p>(path: &'p str, name: &str) -> &'p str {
     path.trim_end_matches('/').strip_suffix(name).filter(|parent| !parent.is_empty()).unwrap_or("/")
 }
 
-/// What the copy of `root` is called here.
-fn local_target(local: &str, root: Option<&Path>, source: &str) -> Result<PathBuf, Failure> {
-    let path = Path::new(local);
+/// The engine's description of the path that a response is about.
+fn path_stat(head: &ContainerHead) -> Option<Value> {
+    let encoded = head.headers.get("x-docker-container-path-stat")?;
+    serde_json::from_slice(&BASE64_STANDARD.decode(encoded).ok()?).ok()
+}
+
+fn has_mode(stat: &Value, bits: u64) -> bool {
+    stat["mode"].as_u64().unwrap_or(0) & bits != 0
+}
+
+/// Follows the symbolic links at the end of a local path, also to a file that does not exist.
+fn follow_links(path: PathBuf) -> PathBuf {
+    let next = |path: &PathBuf| Some(path.with_file_name(path.read_link().ok()?));
+    std::iter::successors(Some(path), next).take(LINKS_MAX).last().unwrap_or_default()
+}
+
+/// The local path of the copy of a source with this name.
+fn local_target(local: &str, name: Option<&str>, is_folder: bool) -> Result<PathBuf, Failure> {
+    let refused = |why: &str| Err(Failure::Invalid(format!("cannot copy to {local}: {why}")));
     // The user's own link at the end of the path is followed; those within a folder are not.
-    let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    match root {
-        Some(root) if path.is_dir() => Ok(path.join(root)),
-        Some(_) if local.ends_with('/') && !source.ends_with('/') => Err(Failure::Invalid(
-            format!("cannot copy to {local}: there is no such folder; create it first"),
-        )),
+    let path = follow_links(Path::new(local).components().collect());
+    let needs_folder = local.ends_with('/') && !is_folder || own_name(local).is_none();
+    let is_special = path
+        .metadata()
+        .is_ok_and(|file| !(file.is_dir() || file.is_file() || file.file_type().is_fifo()));
+    match name {
+        Some(name) if path.is_dir() => Ok(path.join(name)),
+        _ if needs_folder && !path.is_dir() => refused("there is no such folder; create it first"),
+        _ if is_special => refused(NOT_REGULAR),
         _ => Ok(path),
     }
 }

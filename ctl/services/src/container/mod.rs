@@ -1,14 +1,17 @@
 //! The commands that reach into the container of a task: `skep exec`, `skep cp` and
 //! `skep port-forward`.
 
-mod archive;
 mod copy;
 mod demux;
 mod exec;
 mod forward;
+mod pack;
 mod state;
 mod stdio;
 mod terminal;
+mod unpack;
+
+use std::{io, path::Path};
 
 use skep_proto::skep::{ListContainersRequest, TaskContainer, list_containers_request::Subject};
 use tonic::Status;
@@ -22,7 +25,10 @@ use skep_ctl_base::{
 
 /// The containers that `SERVICE`, `SERVICE.SLOT`, `SERVICE.NODE` or `TASK` means; at least one, and
 /// running ones first.
-async fn find_all(connection: &Connection, given: &str) -> Result<Vec<TaskContainer>, Failure> {
+pub(crate) async fn find_all(
+    connection: &Connection,
+    given: &str,
+) -> Result<Vec<TaskContainer>, Failure> {
     let request = connection
         .request(ListContainersRequest { subject: Some(Subject::Task(given.to_owned())) });
     let found = connection.backend().containers().list_containers(request).await;
@@ -68,4 +74,9 @@ fn broken(doing: String, status: Status) -> Failure {
         }
         None => Failure::call(doing)(status),
     }
+}
+
+/// Adds the path to an error.
+fn at(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }

@@ -19,6 +19,8 @@ use crate::{command::run, log_tail::log_tail, network::NetworkHost, wait::until_
 
 /// Timeout for the start of an engine, which takes about 5 s on an idle machine.
 const UP_LIMIT: Duration = Duration::from_secs(60);
+/// The variable with further options for every `dockerd`.
+const ENGINE_OPTIONS: &str = "SKEP_TEST_ENGINE_OPTIONS";
 
 /// The first process of a host. `/run` and `/var/lib` are the host's own, and mounts are shared as
 /// under systemd. DNS lookups fail at once, so that nothing waits for a registry. The shell then
@@ -141,6 +143,7 @@ impl DockerHost {
         let mut command = self.command("dockerd");
         command.args(["--debug", "--cgroup-parent", &format!("/{}", self.cgroup)]);
         command.args(&self.arguments);
+        command.args(std::env::var(ENGINE_OPTIONS).unwrap_or_default().split_whitespace());
         // Fewer garbage collections save CPU time in the engine's many short helper processes.
         command.env("GOGC", "800");
         let mut processes = self.processes();

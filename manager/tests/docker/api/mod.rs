@@ -2,6 +2,7 @@
 //! stock engine.
 
 pub mod blank;
+pub mod kinds;
 mod no_quorum;
 mod plugins;
 pub mod script;
@@ -9,16 +10,20 @@ mod side;
 
 use std::{
     path::{Path, PathBuf},
+    process,
+    sync::LazyLock,
     thread,
 };
 
 use skep_testkit::{
+    command::run,
     docker_hosts::DockerHost,
     skepd_process::{Skepd, SkepdOptions},
 };
 use tokio::task::block_in_place;
 
 use crate::docker::{services::spec::IMAGE, support::engines};
+use kinds::Kinds;
 use script::{Command, Runs};
 use side::Side;
 
@@ -29,6 +34,11 @@ const SKEPD: &str = env!("CARGO_BIN_EXE_skepd");
 const TOGETHER_MAX: usize = 4;
 /// What the errors of a manager begin with.
 pub const ERROR: &str = "Error response from daemon: ";
+
+/// The scripts list the differences from Engine 20.10. A newer one lacks some, and has others.
+pub static IS_NEWER_ENGINE: LazyLock<bool> = LazyLock::new(|| {
+    !run(process::Command::new("dockerd").arg("--version")).unwrap().contains("version 20.10")
+});
 
 #[tokio::test(flavor = "multi_thread")]
 async fn docker_commands_print_what_they_do_with_a_stock_manager() {
@@ -128,7 +138,13 @@ fn on_both(stock: &Side, ours: &Side, docker: &Path, line: &str) -> [Vec<String>
 pub fn unexpected(command: &Command, answers: &[Vec<String>; 2]) -> Option<String> {
     let [stock, ours] = answers;
     let is_same = stock.len() == ours.len() && stock.iter().zip(ours).all(|(s, o)| says(o, s));
-    let [of_stock, of_ours] = only_in_one(answers);
+    let different = only_in_one(answers);
+    if *IS_NEWER_ENGINE
+        && (is_same || Kinds::read(include_str!("newer_engines.txt")).explain(&different))
+    {
+        return None;
+    }
+    let [of_stock, of_ours] = different;
     if (&of_stock, &of_ours) == (&command.stock, &command.ours)
         && (is_same || !command.reason.is_empty())
     {

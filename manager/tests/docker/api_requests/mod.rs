@@ -2,7 +2,6 @@
 //! Skep.
 
 mod exchange;
-mod kinds;
 
 use std::{collections::BTreeSet, thread, time::Duration};
 
@@ -12,9 +11,11 @@ use skep_testkit::{
 };
 use tokio::task::block_in_place;
 
-use self::{exchange::Side, kinds::Kinds};
+use self::exchange::Side;
 use crate::docker::{
     api::{
+        IS_NEWER_ENGINE,
+        kinds::Kinds,
         only_in_one,
         script::{self, Command},
         socket, unexpected,
@@ -35,13 +36,15 @@ async fn requests_are_answered_as_by_a_stock_manager() {
     let skepd = Skepd::start(options).await.unwrap();
     let stock = Side::new(&stock.socket(), stock.name(), stock.addr());
     let ours = Side::new(&socket(&skepd), skepd.name(), host.addr);
-    let kinds = Kinds::read();
+    let kinds = Kinds::read(include_str!("differences.txt"));
     let found: Vec<String> = block_in_place(|| {
         let requests = script::parse(REQUESTS);
         requests.iter().filter_map(|request| difference(request, &kinds, &stock, &ours)).collect()
     });
     assert!(found.is_empty(), "{} answers differ:\n{}", found.len(), found.join("\n"));
-    assert_eq!(kinds.unseen(), BTreeSet::new(), "these do not differ any more");
+    if !*IS_NEWER_ENGINE {
+        assert_eq!(kinds.unseen(), BTreeSet::new(), "these do not differ any more");
+    }
 }
 
 /// Sends a request to both, and tells how the answers differ.

@@ -2,9 +2,7 @@
 
 use std::{cell::RefCell, collections::BTreeSet};
 
-use crate::docker::api::script::{self, Command};
-
-const DIFFERENCES: &str = include_str!("differences.txt");
+use super::script::{self, Command};
 
 pub struct Kinds {
     all: Vec<Command>,
@@ -12,8 +10,8 @@ pub struct Kinds {
 }
 
 impl Kinds {
-    pub fn read() -> Kinds {
-        let all = script::parse(DIFFERENCES);
+    pub fn read(text: &str) -> Kinds {
+        let all = script::parse(text);
         let unseen = all.iter().map(|kind| kind.line.clone()).collect();
         Kinds { all, unseen: RefCell::new(unseen) }
     }

@@ -28,7 +28,11 @@ use skep_node::{
     request_path::RequestPath,
 };
 use skep_objects::api_role::discovery_socket;
-use skep_proto::{skep::ContainerAccess, swarmkit::control_server::Control};
+use skep_proto::{
+    pairing::{SOCKET_LABEL, label},
+    skep::ContainerAccess,
+    swarmkit::{Node, control_server::Control},
+};
 use tokio::{
     net::{TcpListener, TcpStream, UnixListener},
     task::JoinSet,
@@ -49,6 +53,8 @@ use crate::{
 
 /// Name of the default socket.
 const SOCKET_NAME: &str = "docker.sock";
+/// The folder that records open execs, beside the control socket.
+const EXEC_FOLDER: &str = "skep-execs";
 /// The file that maps group names to numbers.
 const GROUPS: &str = "/etc/group";
 
@@ -220,7 +226,13 @@ async fn serve_all(listeners: Listeners, path: RequestPath, shutdown: Cancellati
         }
         _ => None,
     });
-    let server = Server::new(backend, listeners.engine.as_deref());
+    let mut server = Server::new(backend, listeners.engine.as_deref())
+        .with_exec_folder(&path.daemon().config().control.with_file_name(EXEC_FOLDER));
+    // With another group than the engine's, a container could lose its access.
+    if listeners.engine_access.is_some() {
+        let daemon = path.daemon().clone();
+        server = server.with_container_socket(move || container_socket(&daemon));
+    }
     let guarded =
         |entrance: Entrance| server.with_entrance(entrance.clone()).with_guard(guard(entrance));
     let for_users = port::attach(port::Servers { path: path.clone(), engine_api: server.clone() });
@@ -270,6 +282,13 @@ fn tls_entrance(stream: &TlsStream<TcpStream>) -> Entrance {
     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let subject = certificate.and_then(certificate_subject).unwrap_or_default();
     Entrance::DockerTls { subject: subject.into() }
+}
+
+/// The daemon's socket as its engine finds it, while the daemon is a manager.
+fn container_socket(daemon: &Daemon) -> Option<String> {
+    let State::Active(node) = daemon.state() else { return None };
+    let view = node.manager()?.view();
+    label(view.get_text::<Node>(&node.paired_engine()?)?, SOCKET_LABEL).map(str::to_owned)
 }
 
 /// The store of the daemon's manager, if one is running.

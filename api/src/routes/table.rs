@@ -90,6 +90,7 @@ pub(super) const SERVICES: &[Service] = &[
         ..service("skep.v1.Diagnosis", ANY_MANAGER)
     },
     service("skep.v1.FormerMembers", NODES_ONLY),
+    service("skep.v1.Images", CLIENTS_ONLY),
     service("skep.v1.Lists", CLIENTS_ONLY),
     Service {
         repeatable: &["CancelRebalance", "ListMoves"],

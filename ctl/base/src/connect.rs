@@ -13,7 +13,7 @@ use skep_proto::{
         GetStatusRequest, GetStatusResponse, audit_client::AuditClient,
         authentication_client::AuthenticationClient, backups_client::BackupsClient,
         daemon_client::DaemonClient, deployments_client::DeploymentsClient,
-        diagnosis_client::DiagnosisClient, moves_client::MovesClient,
+        diagnosis_client::DiagnosisClient, images_client::ImagesClient, moves_client::MovesClient,
         networks_client::NetworksClient, raft_admin_client::RaftAdminClient,
         restore_client::RestoreClient, scheduling_client::SchedulingClient,
         stats_client::StatsClient, users_client::UsersClient, workloads_client::WorkloadsClient,
@@ -182,6 +182,11 @@ impl Connection {
     /// A client for the resource usage of tasks.
     pub fn stats(&self) -> StatsClient<Channel> {
         StatsClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
+    }
+
+    /// The client for the images of nodes.
+    pub fn images(&self) -> ImagesClient<Channel> {
+        ImagesClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
     /// The audit log.

@@ -19,6 +19,7 @@ pub mod input;
 pub mod message_json;
 pub mod name_arg;
 pub mod objects;
+pub mod order;
 pub mod output;
 pub mod page;
 pub mod ports;

@@ -32,6 +32,8 @@ pub enum Format {
     Template(Template),
     /// A table of these fields.
     Fields(Vec<String>),
+    /// A table with a template for each column.
+    Columns(Vec<Template>),
 }
 
 impl std::str::FromStr for Format {
@@ -39,7 +41,7 @@ impl std::str::FromStr for Format {
 
     fn from_str(text: &str) -> Result<Format, FieldsError> {
         if let Some(template) = text.strip_prefix("table ") {
-            return Ok(Format::Fields(Template::parse(template)?.paths()));
+            return Ok(Format::Columns(Template::parse(template.trim_matches(' '))?.columns()));
         }
         Ok(match text {
             "" | "table" => Format::Table,
@@ -151,6 +153,7 @@ impl Output {
         match &options.format {
             Format::Table => self.table(columns, rows),
             Format::Fields(names) => self.fields(names, columns, rows),
+            Format::Columns(cells) => self.columns(cells, columns, rows),
             Format::Json => rows.try_for_each(|row| self.line(row.borrow().to_string())),
             Format::Template(template) => self.filled_in(template, rows),
         }
@@ -161,6 +164,7 @@ impl Output {
         match &options.format {
             Format::Table => self.indented(&objects),
             Format::Fields(names) => self.fields(names, &[], objects),
+            Format::Columns(cells) => self.columns(cells, &[], objects),
             Format::Json => objects.iter().try_for_each(|o| self.line(o.to_string())),
             Format::Template(template) => self.filled_in(template, objects),
         }
@@ -193,10 +197,7 @@ impl Output {
         columns: &[Column],
         rows: impl IntoIterator<Item: Borrow<Value>>,
     ) -> Result<(), Failure> {
-        let heading = |name: &String| {
-            let known = columns.iter().find(|c| c.field.eq_ignore_ascii_case(name));
-            known.map_or_else(|| name.to_uppercase(), |c| c.heading.to_owned())
-        };
+        let heading = |name: &String| heading(name, columns);
         let paths: Vec<Vec<String>> =
             names.iter().map(|n| n.split('.').map(str::to_owned).collect()).collect();
         let cells = |row: &Value| -> Result<Vec<String>, Failure> {
@@ -206,6 +207,22 @@ impl Output {
         let cells: Vec<_> =
             rows.into_iter().map(|row| cells(row.borrow())).collect::<Result<_, _>>()?;
         self.grid(&Vec::from_iter(names.iter().map(heading)), cells.iter().map(|row| texts(row)))
+    }
+
+    fn columns(
+        &mut self,
+        templates: &[Template],
+        known: &[Column],
+        rows: impl IntoIterator<Item: Borrow<Value>>,
+    ) -> Result<(), Failure> {
+        let cells = |row: &Value| templates.iter().map(|cell| cell.render(row)).collect();
+        let cells: Result<Vec<Vec<String>>, FieldsError> =
+            rows.into_iter().map(|row| cells(row.borrow())).collect();
+        let headings = templates.iter().map(|cell| cell.heading(|name| heading(name, known)));
+        self.grid(
+            &Vec::from_iter(headings),
+            cells.map_err(unknown_field)?.iter().map(|row| texts(row)),
+        )
     }
 
     fn filled_in(
@@ -240,6 +257,11 @@ impl Output {
         }
         self.raw(text.as_bytes())
     }
+}
+
+fn heading(field: &str, columns: &[Column]) -> String {
+    let known = columns.iter().find(|column| column.field.eq_ignore_ascii_case(field));
+    known.map_or_else(|| field.to_uppercase(), |column| column.heading.to_owned())
 }
 
 fn headings(columns: &[Column]) -> Vec<String> {
@@ -321,7 +343,9 @@ mod tests {
             ("id, name", Format::Fields(vec!["id".into(), "name".into()])),
             (
                 "table {{.ID}}\\t{{.Spec.Name}}",
-                Format::Fields(vec!["ID".into(), "Spec.Name".into()]),
+                Format::Columns(
+                    ["{{.ID}}", "{{.Spec.Name}}"].map(|cell| Template::parse(cell).unwrap()).into(),
+                ),
             ),
         ];
         for (text, expected) in table {

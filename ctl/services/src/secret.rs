@@ -27,7 +27,7 @@ pub enum Command {
   skep secret create db-password password.txt
   printf hunter2 | skep secret create --label tier=db db-password -")]
 pub struct Create {
-    /// Secret driver: a plugin that holds the data
+    /// Secret driver; not supported by Skep managers
     #[arg(short, long, value_name = "NAME")]
     driver: Option<String>,
     /// Add a label

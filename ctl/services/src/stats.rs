@@ -1,6 +1,6 @@
 //! `skep stats`.
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
 use clap::ValueEnum;
 use serde_json::{Value, json};
@@ -8,6 +8,7 @@ use skep_ctl_base::{
     console::Stream,
     errors::{Failure, one_line},
     name_arg::NameArg,
+    order::natural,
     output::{Column, Format, ListOptions, bytes, column},
     session::Session,
 };
@@ -16,6 +17,8 @@ use skep_proto::skep::{
     get_usage_history_request::Subject,
 };
 use skep_shapes::time::timestamp;
+
+use crate::container::find_all;
 
 /// Nodes report every five seconds, each at its own time.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
@@ -65,7 +68,7 @@ pub struct Stats {
     /// as name,cpu
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     format: Format,
-    /// Count only the tasks of these services
+    /// Count only these services, or tasks as SERVICE.SLOT or SERVICE.NODE
     #[arg(value_name = "SERVICE", add = NameArg::SERVICE)]
     services: Vec<String>,
 }
@@ -79,6 +82,10 @@ impl Stats {
         }
         let by =
             self.by.unwrap_or(if self.services.is_empty() { Group::Service } else { Group::Task });
+        let names_tasks = self.services.iter().any(|given| given.contains('.'));
+        if names_tasks && by != Group::Task {
+            return Err(Failure::Usage("--by adds up whole services; name no single task".into()));
+        }
         let (group, second) = match by {
             Group::Task => (UsageGroup::Task, column("Node", "NODE")),
             Group::Service => (UsageGroup::Service, column("Tasks", "TASKS")),
@@ -99,7 +106,7 @@ impl Stats {
         columns.extend((by == Group::Node).then_some(column("DiskFree", "DISK FREE")));
         let request = GetUsageRequest {
             group: group.into(),
-            service_ids: self.services,
+            service_ids: self.services.iter().map(|given| service_of(given).to_owned()).collect(),
             stack: self.stack.unwrap_or_default(),
             node: self.node.unwrap_or_default(),
         };
@@ -110,7 +117,12 @@ impl Stats {
                 .stats()
                 .get_usage(session.connection.request(request.clone()))
                 .await;
-            let usage = usage.map_err(Failure::call("read the usage"))?.into_inner();
+            let mut usage = usage.map_err(Failure::call("read the usage"))?.into_inner();
+            if names_tasks {
+                let ids = task_ids(&session, &self.services).await?;
+                usage.rows.retain(|row| ids.contains(&row.id));
+            }
+            usage.rows.sort_by_cached_key(|row| natural(&row.name));
             if is_live {
                 session.output.raw(CLEAR)?;
             }
@@ -129,7 +141,7 @@ impl Stats {
         options: &ListOptions,
     ) -> Result<(), Failure> {
         let subject = match (&self.services[..], self.node) {
-            ([service], None) => Subject::ServiceId(service.clone()),
+            ([service], None) if !service.contains('.') => Subject::ServiceId(service.clone()),
             ([], Some(node)) => Subject::Node(node),
             _ => return Err(Failure::Usage("--history needs one service, or --node".into())),
         };
@@ -152,6 +164,19 @@ impl Stats {
             options,
         )
     }
+}
+
+fn service_of(given: &str) -> &str {
+    given.split_once('.').map_or(given, |(service, _)| service)
+}
+
+async fn task_ids(session: &Session, subjects: &[String]) -> Result<HashSet<String>, Failure> {
+    let mut ids = HashSet::new();
+    for given in subjects {
+        let found = find_all(&session.connection, given).await?;
+        ids.extend(found.into_iter().map(|container| container.task_id));
+    }
+    Ok(ids)
 }
 
 fn rate_columns() -> [Column; 2] {

@@ -42,7 +42,7 @@ pub struct Events {
 impl Events {
     /// Prints a line for each change.
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
-        if matches!(self.format, Format::Fields(_)) {
+        if matches!(self.format, Format::Fields(_) | Format::Columns(_)) {
             let text = "--format: events are lines, not a table; write a template";
             return Err(Failure::Usage(text.into()));
         }
@@ -74,7 +74,7 @@ impl Events {
                 .render(&json!(event))
                 .map_err(|error| Failure::Usage(format!("--format: {error}"))),
             Format::Json => Ok(json!(event).to_string()),
-            Format::Table | Format::Fields(_) => Ok(text(event)),
+            Format::Table | Format::Fields(_) | Format::Columns(_) => Ok(text(event)),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! What ran and what was asked for before the first change, and what of it is as it was.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -14,6 +14,10 @@ use skep_ctl_operations::{
     cluster::{TIMING_LABEL, cluster},
     diff::{Difference, differences},
     task::{Names, name},
+};
+use skep_deployer::{history::is_copy, payload::StoredPayload};
+use skep_objects::{
+    cron::is_scheduled, labels, settings::ServiceSettings, update_phase::UpdatePhase,
 };
 use skep_proto::{
     pairing::PLACEMENT_ROLE_LABEL,
@@ -54,13 +58,19 @@ pub struct SwarmState {
     pub tasks: Vec<Task>,
     pub objects: BTreeMap<String, Value>,
     pub names: Names,
+    /// The IDs of the services that the managers change by themselves.
+    pub automatic: BTreeSet<String>,
 }
 
 impl SwarmState {
     /// Reads it from the swarm.
     pub async fn take(connection: &Connection) -> Result<SwarmState, Failure> {
         let mut objects = BTreeMap::new();
+        let mut automatic = BTreeSet::new();
         list::<Service>(connection, &mut objects, |service| {
+            if changes_by_itself(service) {
+                automatic.insert(service.id.clone());
+            }
             let mut asked =
                 only(message_json("Service", &as_written(service.clone())), &["spec", "endpoint"]);
             // A copy of the service's own, which not every manager makes.
@@ -78,7 +88,9 @@ impl SwarmState {
         })
         .await?;
         list::<Config>(connection, &mut objects, |config| {
-            Some(only(message_json("Config", config), &["spec"]))
+            // The managers keep the history of stacks in configs.
+            let is_history = is_copy(&StoredPayload::from(config.clone()).payload);
+            (!is_history).then(|| only(message_json("Config", config), &["spec"]))
         })
         .await?;
         list::<Node>(connection, &mut objects, node_json).await?;
@@ -88,27 +100,46 @@ impl SwarmState {
         let request = connection.request(ListTasksRequest::default());
         let tasks = connection.control().list_tasks(request).await;
         let tasks = tasks.map_err(Failure::call("list tasks"))?.into_inner().tasks;
-        Ok(SwarmState { tasks, objects, names: Names::all(connection).await? })
+        Ok(SwarmState { tasks, objects, automatic, names: Names::all(connection).await? })
+    }
+
+    fn is_automatic(&self, key: &str) -> bool {
+        key.strip_prefix("service ").is_some_and(|id| self.automatic.contains(id))
     }
 
     /// The baseline that later states are compared with.
     pub fn baseline(&self) -> Baseline {
         let running = |task: &&Task| {
             let state = task.status.as_ref().map_or(TaskState::New, |status| status.state());
-            state == TaskState::Running && task.desired_state() <= TaskState::Complete
+            state == TaskState::Running
+                && task.desired_state() <= TaskState::Complete
+                && !self.automatic.contains(&task.service_id)
         };
         let containers = self.tasks.iter().filter(running);
         Baseline {
             containers: containers.map(|t| (t.id.clone(), container(t, &self.names))).collect(),
-            objects: self.objects.clone(),
+            objects: self
+                .objects
+                .clone()
+                .into_iter()
+                .filter(|(key, _)| !self.is_automatic(key))
+                .collect(),
         }
     }
+}
+
+/// Whether the managers scale the service, end its runs, or promote or abort its canary.
+fn changes_by_itself(service: &Service) -> bool {
+    let is_autoscaled =
+        matches!(ServiceSettings::of_service(service).autoscale_policy(), Ok(Some(_)));
+    let has_canary = labels::has(service, labels::CANARY) && !UpdatePhase::of(service).has_ended();
+    is_autoscaled || is_scheduled(service) || has_canary
 }
 
 async fn list<S: Stored>(
     connection: &Connection,
     objects: &mut BTreeMap<String, Value>,
-    asked: impl Fn(&S) -> Option<Value>,
+    mut asked: impl FnMut(&S) -> Option<Value>,
 ) -> Result<(), Failure> {
     let found = S::list(connection, Selection::default()).await;
     let found = found.map_err(Failure::call(format!("list {}s", S::NOUN)))?;
@@ -222,6 +253,9 @@ pub fn compare(before: &Baseline, now: &SwarmState) -> Comparison {
             found.different.push(format!("{} is gone", title(id, old)));
             continue;
         };
+        if now.is_automatic(id) {
+            continue;
+        }
         let changes = differences(old, new);
         found.different.extend(
             changes.iter().map(|change| format!("{}: {}", title(id, old), shortened(change))),
@@ -380,5 +414,17 @@ mod tests {
         assert!(found[0].chars().count() < 2 * LINE_CHARS_MAX, "{}", found[0]);
         assert_eq!(found.len(), 3, "{found:?}");
         assert_eq!(compare(&before.baseline(), &before).different, Vec::<String>::new());
+    }
+
+    #[test]
+    fn what_the_autoscaler_does_is_no_difference() {
+        let state = |replicas: u64, tasks| SwarmState {
+            objects: [("service web".to_owned(), json!({ "spec": { "replicas": replicas } }))]
+                .into(),
+            automatic: ["web".to_owned()].into(),
+            ..state_of(tasks)
+        };
+        let before = state(2, vec![task(TaskState::Running, "c1", 10, 5)]).baseline();
+        assert_eq!(compare(&before, &state(1, Vec::new())), Comparison::default());
     }
 }

@@ -2,7 +2,13 @@
 
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::finding::shortened;
-use skep_objects::{cron::is_scheduled, service::is_job, settings::SETTINGS};
+use skep_objects::{
+    cluster::label,
+    cron::is_scheduled,
+    image_cleanup::{self, ImageCleanup},
+    service::is_job,
+    settings::SETTINGS,
+};
 use skep_proto::{
     skep::User,
     swarmkit::{Cluster, Service},
@@ -32,7 +38,10 @@ pub fn lost_features(cluster: &Cluster, services: &[Service]) -> Vec<String> {
     let of_settings = settings.map(|setting| {
         sentence(setting.without_skep, &|service| setting.is_used_by(cluster, service))
     });
+    let cleanup = label(cluster, image_cleanup::LABEL).and_then(|text| text.parse().ok());
     let others = [
+        matches!(cleanup, Some(ImageCleanup::From(_)))
+            .then(|| "stock managers do not remove old images".to_owned()),
         sentence("need swarm-cronjob again", &|service| is_scheduled(service) && !is_job(service)),
         sentence("can be rolled back only to their previous spec, not to a revision", &|service| {
             service.previous_spec.is_some()

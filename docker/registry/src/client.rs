@@ -17,6 +17,8 @@ use crate::{RegistryError, dns, local::is_local_url, manifest, settings::Setting
 const BODY_BYTES_MAX: usize = 4 << 20;
 /// Maximum number of redirects of one request.
 const REDIRECTS_MAX: usize = 5;
+const PLAIN_HTTP: &str =
+    "it answers with HTTP, not HTTPS; add it to \"insecure-registries\" in /etc/docker/daemon.json";
 
 /// Sends the requests for one registry, and reuses their connections.
 pub struct Client {
@@ -180,5 +182,7 @@ fn root_cause(mut error: &(dyn Error + 'static)) -> String {
     while let Some(source) = error.source() {
         error = source;
     }
-    error.to_string()
+    let text = error.to_string();
+    // The TLS library's error for an answer in plain text.
+    if text.ends_with("InvalidContentType") { PLAIN_HTTP.to_owned() } else { text }
 }

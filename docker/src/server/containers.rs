@@ -1,7 +1,7 @@
 //! Requests for the container of a task, on whichever node it runs. The paired engine answers for
 //! its own containers.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::sync::Arc;
 
 use axum::{
     Router,
@@ -44,31 +44,6 @@ use crate::json;
 /// none keeps a table.
 const EXEC_ID_SEPARATOR: char = '-';
 
-/// Broken execs that are remembered; the oldest is forgotten first.
-const BROKEN_EXECS_MAX: usize = 1024;
-
-/// Execs whose output broke off, with the reason. A client sees only an end, and would take the
-/// missing exit code of a running command for 0. So the inspection that follows fails.
-#[derive(Clone, Default)]
-pub(super) struct BrokenExecs(Arc<Mutex<VecDeque<(String, String)>>>);
-
-impl BrokenExecs {
-    fn add(&self, exec_id: String, reason: &str) {
-        let mut broken = self.0.lock();
-        broken.truncate(BROKEN_EXECS_MAX - 1);
-        broken.push_front((exec_id, reason.to_owned()));
-    }
-
-    /// Fails once for a broken exec.
-    fn check(&self, exec_id: &str) -> Result<(), ApiError> {
-        let mut broken = self.0.lock();
-        let place = broken.iter().position(|(id, _)| id == exec_id);
-        let Some((_, reason)) = place.and_then(|place| broken.remove(place)) else { return Ok(()) };
-        let text = format!("the output of the command broke off, and it may still run: {reason}");
-        Err(ApiError::new(StatusCode::BAD_GATEWAY, text))
-    }
-}
-
 pub(super) fn routes() -> Router<Arc<Context>> {
     let of = |operation| {
         move |context: State<Arc<Context>>, request: Request| route(context, request, operation)
@@ -105,6 +80,10 @@ async fn route(
 ) -> Result<Response, ApiError> {
     // Still encoded, as the paired engine needs it.
     let id = request.uri().path().split('/').nth(2).unwrap_or_default().to_owned();
+    let execs = context.execs.clone();
+    if operation == InspectExec {
+        execs.check(&id)?;
+    }
     let call = match operation {
         StartExec | ResizeExec | InspectExec => {
             id.split_once(EXEC_ID_SEPARATOR).map(|(task_id, exec_id)| ContainerCall {
@@ -114,10 +93,14 @@ async fn route(
         }
         _ => call_for_container(&context, &id, operation).await?,
     };
-    match call {
-        Some(call) => answer(&context, call, request).await,
-        None => local::answer(context, request).await,
+    let mut response = match call {
+        Some(call) => answer(&context, call, request).await?,
+        None => local::answer(context, request).await?,
+    };
+    if response.extensions().get::<Hijacked>().is_some() {
+        response.extensions_mut().insert(execs.open(&id));
     }
+    Ok(response)
 }
 
 /// Answers what matches no route. A container that runs on another node is not reported as missing:
@@ -179,8 +162,7 @@ async fn answer(
     mut call: ContainerCall,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let (operation, task_id, exec_id) =
-        (call.operation(), call.task_id.clone(), call.exec_id.clone());
+    let (operation, task_id) = (call.operation(), call.task_id.clone());
     call.api_version = request
         .extensions()
         .get()
@@ -195,7 +177,6 @@ async fn answer(
                 json::read::<ExecBody>(&RequestBody::from_request(request, &()).await?.0)?.into(),
             );
         }
-        InspectExec => context.broken_execs.check(&exec_id)?,
         PutArchive => archive = Some(request.into_body()),
         _ => {}
     }
@@ -227,10 +208,7 @@ async fn answer(
         } else {
             *response.status_mut() = StatusCode::OK;
         }
-        let broken = context.broken_execs.clone();
-        let on_broken =
-            Box::new(move |status: &tonic::Status| broken.add(exec_id, status.message()));
-        let streams = ContainerStreams { sender, receiver, on_broken };
+        let streams = ContainerStreams { sender, receiver };
         response.extensions_mut().insert(Hijacked::Container(Arc::new(Mutex::new(Some(streams)))));
     } else if operation == CreateExec && status.is_success() {
         let created: Value =

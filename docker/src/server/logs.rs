@@ -93,9 +93,11 @@ fn logs(
             Ok(Some(messages)) => {
                 let mut frames = Vec::new();
                 messages.iter().for_each(|message| format.write(message, &mut frames));
-                Some((Ok::<_, std::convert::Infallible>(frames), Some(lines)))
+                Some((Ok(frames), Some(lines)))
             }
             Ok(None) => None,
+            // Raw output has no frame for errors, so the response must break.
+            Err(status) if is_raw => Some((Err(status), None)),
             Err(status) => {
                 let text = format!("Error grabbing logs: {}", ApiError::from(status));
                 let mut frame = Vec::new();

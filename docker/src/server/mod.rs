@@ -13,6 +13,7 @@ pub mod engine;
 mod engine_call;
 pub mod error;
 mod events;
+mod execs;
 mod find;
 mod guard;
 mod headers;
@@ -33,6 +34,7 @@ mod read_ahead;
 mod reply;
 mod serve;
 mod services;
+mod socket_binds;
 mod stack_deploy;
 mod state;
 mod stock_swarm;
@@ -72,7 +74,8 @@ struct Context {
     /// Whether the client is a user who is no administrator.
     is_restricted: bool,
     all_tasks: list::Permits,
-    broken_execs: containers::BrokenExecs,
+    execs: execs::Execs,
+    container_socket: Arc<dyn Fn() -> Option<String> + Send + Sync>,
 }
 
 impl Context {
@@ -101,7 +104,8 @@ impl Server {
             engine,
             is_restricted: false,
             all_tasks: list::Permits::new(),
-            broken_execs: Default::default(),
+            execs: Default::default(),
+            container_socket: Arc::new(|| None),
         })
     }
 
@@ -111,6 +115,26 @@ impl Server {
     pub fn with_entrance(&self, entrance: Entrance) -> Server {
         let context = Context::clone(&self.context);
         Server::of(Context { backend: context.backend.with_entrance(entrance), ..context })
+    }
+
+    /// Returns a copy without a guard that records open execs in this folder, so that they fail
+    /// after a restart.
+    #[must_use]
+    pub fn with_exec_folder(&self, folder: &Path) -> Server {
+        Server::of(Context {
+            execs: execs::Execs::in_folder(folder),
+            ..Context::clone(&self.context)
+        })
+    }
+
+    /// Returns a copy without a guard. While `socket` returns a path, one-off containers get that
+    /// in place of Docker's socket.
+    #[must_use]
+    pub fn with_container_socket(
+        &self,
+        socket: impl Fn() -> Option<String> + Send + Sync + 'static,
+    ) -> Server {
+        Server::of(Context { container_socket: Arc::new(socket), ..Context::clone(&self.context) })
     }
 
     fn of(context: Context) -> Server {

@@ -10,6 +10,7 @@ pub const NOT_IN_SWARM: &str = "This node is not a swarm manager. Use \"docker s
     to connect this node to swarm and try again.";
 const WORKER: &str = "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state. \
     Please run this command on a manager node or promote the current node to a manager.";
+const PENDING: &str = "This node is starting, or joining a swarm. Try again in a moment.";
 const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"docker swarm \
     unlock\" to unlock it.";
 
@@ -35,9 +36,8 @@ pub async fn swarm(backend: &Backend) -> Result<Swarm, ApiError> {
         DaemonState::Active => WORKER.to_owned(),
         DaemonState::Locked => LOCKED.to_owned(),
         DaemonState::Error => status.error,
-        DaemonState::Inactive | DaemonState::Pending | DaemonState::Unspecified => {
-            NOT_IN_SWARM.to_owned()
-        }
+        DaemonState::Pending => PENDING.to_owned(),
+        DaemonState::Inactive | DaemonState::Unspecified => NOT_IN_SWARM.to_owned(),
     };
     Err(ApiError::unavailable(text))
 }

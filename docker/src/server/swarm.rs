@@ -83,8 +83,21 @@ async fn init(
     refuse_name(&request.spec)?;
     let mut asked = skep::InitRequest::from(&request);
     asked.availability = availability_of_daemon(asked.availability)?;
+    if asked.force_new_cluster {
+        // These are applied with the spec, once the swarm has a leader again.
+        asked = skep::InitRequest {
+            autolock: false,
+            node_cert_expiry: None,
+            heartbeat_period: None,
+            snapshot_interval: 0,
+            ..asked
+        };
+    }
+    // An invalid spec must not leave a new swarm behind.
+    swarmkit::ClusterSpec::try_from(request.spec.clone())?;
     context.backend.daemon().init(asked).await.map_err(ApiError::of_daemon)?;
-    let rest = request.spec;
+    let mut rest = request.spec;
+    rest.encryption_config.auto_lock_managers |= request.auto_lock_managers;
     if rest != SwarmSpec::default() {
         merge(&mut context.backend.control(), rest).await?;
     }
@@ -143,7 +156,11 @@ async fn merge(swarm: &mut Swarm, rest: SwarmSpec<'_>) -> Result<(), ApiError> {
     loop {
         let merged = async {
             let found = cluster(swarm).await?;
-            let spec = rest.clone().merged_into(found.spec.clone().unwrap_or_default())?;
+            let (stored, mut rest) = (found.spec.clone().unwrap_or_default(), rest.clone());
+            // A recovery keeps the lock.
+            rest.encryption_config.auto_lock_managers |=
+                stored.encryption_config.unwrap_or_default().auto_lock_managers;
+            let spec = rest.merged_into(stored)?;
             let version = found.meta.unwrap_or_default().version.unwrap_or_default().index;
             save(swarm, found, version, spec, KeyRotation::default()).await
         };

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     backend::Swarm,
-    shapes::{NetworkCreate, ServiceSpec, network_status_of},
+    shapes::{NetworkCreate, ServiceSpec, has_ipv4, network_status_of},
     time_arg,
 };
 
@@ -95,6 +95,7 @@ pub async fn has(swarm: &mut Swarm, name: &str) -> Result<bool, ApiError> {
 
 /// Creates a network and returns its ID.
 pub async fn create(swarm: &mut Swarm, asked: NetworkCreate<'_>) -> Result<String, ApiError> {
+    check_options(&asked)?;
     let name = asked.name.clone().into_owned();
     let is_ingress = asked.ingress;
     let request = CreateNetworkRequest { spec: Some(asked.into()) };
@@ -105,6 +106,21 @@ pub async fn create(swarm: &mut Swarm, asked: NetworkCreate<'_>) -> Result<Strin
         }
         Err(status) => Err(status.into()),
     }
+}
+
+/// Refuses the options that the spec of a swarm's network has no field for.
+fn check_options(asked: &NetworkCreate<'_>) -> Result<(), ApiError> {
+    if asked.scope == "local" {
+        let text = format!("cannot downgrade network scope for {} networks", asked.driver);
+        return Err(ApiError::new(StatusCode::FORBIDDEN, text));
+    }
+    if asked.enable_ipv4 == Some(false)
+        && asked.ipam.clone().is_none_or(|ipam| has_ipv4(&ipam.into()))
+    {
+        let text = "IPv4 cannot be disabled in a Swarm scoped network, unless all subnets are IPv6";
+        return Err(ApiError::bad_request(text));
+    }
+    Ok(())
 }
 
 /// The error for a name that another network has.

@@ -74,6 +74,7 @@ targets! {
     skep::ContainerFrame: |request, tables| request.call().map(|call| container(tables, call)).unwrap_or_default();
     skep::GetUsageRequest: |request, tables| services(tables, &request.service_ids);
     skep::GetUsageHistoryRequest: |_request, _| Target::default();
+    skep::PruneImagesRequest: |request, tables| nodes(tables, std::slice::from_ref(&request.node_id)).with(if request.dry_run { "dry run" } else { "" });
     skep::DrainRequest: |request, tables| nodes(tables, &request.node_ids);
     skep::RebalanceRequest: |request, tables| services(tables, &request.service_ids).with(if request.dry_run { "dry run" } else { "" });
     skep::CancelRebalanceRequest: |request, tables| services(tables, &request.service_ids);

@@ -1,9 +1,11 @@
 //! What a daemon does with the Docker Engine of its machine: [`local_engine`] pairs with it,
 //! [`socket_mounts`] keeps the right socket in its containers, and `containers` answers the
-//! managers' calls to them.
+//! managers' calls to them. `disks` measures its space, and `images` frees it.
 
 #![forbid(unsafe_code)]
 
 mod containers;
+mod disks;
+mod images;
 pub mod local_engine;
 pub mod socket_mounts;

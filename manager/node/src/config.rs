@@ -8,7 +8,7 @@ use std::{
 use skep_input::InvalidValue;
 use skep_proto::swarmkit::node_spec;
 
-use crate::engine::EngineHandle;
+use crate::{engine::EngineHandle, node::NodeFiles};
 
 /// The port that SwarmKit's managers listen on.
 pub const MANAGER_PORT: u16 = 2377;
@@ -43,6 +43,12 @@ impl Config {
     /// The listen address, unless the node chooses another port.
     pub fn listen_or_default(&self) -> SocketAddr {
         self.listen.unwrap_or((Ipv4Addr::UNSPECIFIED, MANAGER_PORT).into())
+    }
+
+    /// The address of `--listen`, else the one that the node has saved. Reads the state folder.
+    pub fn listen_ip(&self) -> IpAddr {
+        let saved = || NodeFiles::new(&self.state_dir).read_listen_ip();
+        self.listen.map(|addr| addr.ip()).or_else(saved).unwrap_or(Ipv4Addr::UNSPECIFIED.into())
     }
 
     /// The configured `host:port` for other nodes, as far as it is known before the node listens.

@@ -37,7 +37,8 @@ impl Reports {
         report.tasks.retain(|task| task.task_id.len() <= ID_BYTES_MAX);
         report.tasks.shrink_to_fit();
         report.tasks.sort_unstable_by(|one, other| one.task_id.cmp(&other.task_id));
-        for text in report.disk.iter_mut().map(|disk| &mut disk.path).chain([&mut report.problem]) {
+        let disks = report.disk.iter_mut().chain(&mut report.image_disk);
+        for text in disks.map(|disk| &mut disk.path).chain([&mut report.problem]) {
             *text = text.chars().take(TEXT_CHARS_MAX).collect();
         }
         self.0.lock().insert(node_id, (Instant::now(), Arc::new(report)));

@@ -134,7 +134,9 @@ fn node_row(samples: &Samples, node: &Node) -> UsageRow {
         limit_nano_cpus,
         limit_memory_bytes,
         usage: samples.obstacle(node).is_none().then(Default::default),
-        disk: samples.of_node(node).and_then(|report| report.disk.clone()),
+        disk: samples.of_node(node).and_then(|report| {
+            report.disk.iter().chain(&report.image_disk).min_by_key(|disk| disk.free_bytes).cloned()
+        }),
         ..Default::default()
     }
 }

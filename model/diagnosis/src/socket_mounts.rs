@@ -24,7 +24,27 @@ pub fn finding(what: &str, advice: &str, mounts: &[&SocketMount]) -> Option<Find
     Some(Finding::new(ID, Severity::Warning, what, advice).commands(commands).objects(tasks))
 }
 
+/// Names the containers that still have a connection to the engine. The daemon closes no stream,
+/// because its client may exit.
+pub fn old_connections(machine: &str, mounts: &[SocketMount]) -> Option<Finding> {
+    let connected: Vec<_> = mounts.iter().filter(|mount| mount.has_old_connection).collect();
+    let what = format!(
+        "containers on {machine} have a connection to the engine, which sends no swarm events"
+    );
+    let advice = "If they follow the events of services or nodes, restart them. A container that \
+                  is not a task must also mount Skep's socket.";
+    let mut found = finding(&what, advice, &connected)?;
+    // Most other containers follow only the events of containers.
+    if connected.iter().all(|mount| mount.task_id.is_empty()) {
+        found.severity = Severity::Note;
+    }
+    Some(found)
+}
+
 fn describe(mount: &SocketMount) -> String {
+    if mount.obstacle.is_empty() {
+        return mount.container_name.clone();
+    }
     format!("{} ({})", mount.container_name, mount.obstacle)
 }
 

@@ -12,6 +12,7 @@ pub mod canary;
 pub mod cluster;
 pub mod containers;
 pub mod cron;
+pub mod image_cleanup;
 pub mod labels;
 pub mod names;
 pub mod network;

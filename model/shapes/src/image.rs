@@ -71,15 +71,18 @@ impl<'a> ImageReference<'a> {
     /// Returns the reference with this digest as Docker writes it: with a tag, and without Docker
     /// Hub's default prefixes.
     pub fn with_digest(&self, digest: &str) -> String {
-        let tag = self.tag.unwrap_or("latest");
+        format!("{}:{}@{digest}", self.repository(), self.tag.unwrap_or("latest"))
+    }
+
+    /// Returns the name without tag and digest, and without Docker Hub's default prefixes.
+    pub fn repository(&self) -> String {
         match self.registry() {
             DOCKER_HUB => {
                 let official =
                     self.path.strip_prefix("library/").filter(|name| !name.contains('/'));
-                let path = official.unwrap_or(self.path);
-                format!("{path}:{tag}@{digest}")
+                official.unwrap_or(self.path).to_owned()
             }
-            host => format!("{host}/{}:{tag}@{digest}", self.path),
+            host => format!("{host}/{}", self.path),
         }
     }
 

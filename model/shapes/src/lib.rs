@@ -20,6 +20,7 @@ pub mod image;
 pub mod inspect;
 pub mod json;
 mod mount;
+pub mod nameserver;
 mod network;
 mod network_status;
 mod node;

@@ -358,6 +358,7 @@ impl From<&InitRequest<'_>> for skep::InitRequest {
         let spec = &request.spec;
         skep::InitRequest {
             advertise_addr: request.advertise_addr.to_string(),
+            listen_addr: request.listen_addr.to_string(),
             force_new_cluster: request.force_new_cluster,
             autolock: request.auto_lock_managers || spec.encryption_config.auto_lock_managers,
             availability: request.availability.to_string(),
@@ -383,6 +384,7 @@ impl From<JoinRequest<'_>> for skep::JoinRequest {
             remote_addrs: request.remote_addrs.into(),
             token: request.join_token.into(),
             advertise_addr: request.advertise_addr.into(),
+            listen_addr: request.listen_addr.into(),
             availability: request.availability.into(),
             data_path_addr: request.data_path_addr.into(),
         }

@@ -2,7 +2,9 @@
 
 use skep_proto::swarmkit;
 
-use super::{ContainerSpec, Mount, Node, Service, ServiceSpec, SpecError, Task, TaskSpec};
+use super::{
+    ContainerSpec, Mount, Node, Service, ServiceSpec, SpecError, Task, TaskSpec, nameserver,
+};
 
 /// The first minor version with `SwapBytes` and `MemorySwappiness`.
 const SWAP_SINCE: u32 = 52;
@@ -111,6 +113,10 @@ impl TaskSpec<'_> {
 impl ContainerSpec<'_> {
     fn for_version(&mut self, minor: u32) {
         self.mounts.iter_mut().for_each(|mount| mount.for_version(minor));
+        // Older managers have stored any text, and new clients also use old versions of the API.
+        if let Some(dns) = &mut self.dns_config {
+            dns.nameservers.to_mut().retain(|text| nameserver::check(text).is_ok());
+        }
         if minor < 46 {
             self.oom_score_adj = 0;
         }

@@ -93,6 +93,7 @@ pub static METHODS: &[Method] = &[
     Method { path: "/skep.v1.Diagnosis/GetReport", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.FormerMembers/AnnounceRestore", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.FormerMembers/TellRemoved", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
+    Method { path: "/skep.v1.Images/PruneImages", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Lists/ListTaskPages", client_streaming: false, server_streaming: true, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Moves/CancelRebalance", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Moves/Drain", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },

@@ -219,6 +219,9 @@ pub struct InitRequest {
     /// Address or interface of the paired engine for the traffic of overlay networks; empty: the advertised address.
     #[prost(string, tag = "12")]
     pub data_path_addr: ::prost::alloc::string::String,
+    /// IP address or interface, with an optional port, for the daemon and its engine; empty: what the daemon was started with.
+    #[prost(string, tag = "13")]
+    pub listen_addr: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -250,6 +253,8 @@ pub struct JoinRequest {
     /// As in InitRequest.
     #[prost(string, tag = "5")]
     pub data_path_addr: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub listen_addr: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinResponse {
@@ -1129,6 +1134,9 @@ pub struct NodeReport {
     /// Why there are no samples.
     #[prost(string, tag = "4")]
     pub problem: ::prost::alloc::string::String,
+    /// Of the folder with the images, which may be the same. Older versions do not set it.
+    #[prost(message, optional, tag = "5")]
+    pub image_disk: ::core::option::Option<DiskSpace>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TaskUsage {
@@ -1163,6 +1171,11 @@ pub struct DiskSpace {
     pub total_bytes: u64,
     #[prost(uint64, tag = "3")]
     pub free_bytes: u64,
+    /// 0 if the file system has no limit.
+    #[prost(uint64, tag = "4")]
+    pub total_inodes: u64,
+    #[prost(uint64, tag = "5")]
+    pub free_inodes: u64,
 }
 /// A task counts if it matches each field that is set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1425,6 +1438,123 @@ pub mod stats_server {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PruneImagesRequest {
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PruneImagesResponse {
+    /// The oldest first.
+    #[prost(message, repeated, tag = "1")]
+    pub removed: ::prost::alloc::vec::Vec<NodeImage>,
+    /// Why other images could not be removed.
+    #[prost(string, repeated, tag = "2")]
+    pub errors: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The growth of the free space.
+    #[prost(uint64, tag = "3")]
+    pub freed_bytes: u64,
+}
+/// An image that came from a registry, and that no container uses.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeImage {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Each is REPOSITORY:TAG or REPOSITORY@DIGEST.
+    #[prost(string, repeated, tag = "2")]
+    pub references: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Includes the layers that it shares with other images.
+    #[prost(uint64, tag = "3")]
+    pub size_bytes: u64,
+    /// Whether the node has seen a task use it. If not, it has no tag.
+    #[prost(bool, tag = "4")]
+    pub was_used: bool,
+}
+/// From a manager to a node. The data of the answer is a NodeImages.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImageCommand {
+    /// The image to remove; empty to list the images.
+    #[prost(string, tag = "1")]
+    pub remove_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NodeImages {
+    /// The oldest first. Empty after a removal.
+    #[prost(message, repeated, tag = "1")]
+    pub images: ::prost::alloc::vec::Vec<NodeImage>,
+    #[prost(message, optional, tag = "2")]
+    pub disk: ::core::option::Option<DiskSpace>,
+}
+crate::grpc::impl_wire!(PruneImagesRequest);
+crate::grpc::impl_wire!(PruneImagesResponse);
+/// The client of `Images`.
+pub mod images_client {
+    use tonic::codegen::*;
+    /// Any manager answers, if the swarm has a leader.
+    #[derive(Clone, Debug)]
+    pub struct ImagesClient<T> {
+        caller: crate::grpc::client::Caller<T>,
+    }
+    crate::grpc::client::impl_client!(ImagesClient);
+    impl<T> ImagesClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
+    {
+        pub async fn prune_images(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PruneImagesRequest>,
+        ) -> Result<tonic::Response<super::PruneImagesResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Images/PruneImages", request.into_request())
+                .await
+        }
+    }
+}
+/// The server of `Images`.
+pub mod images_server {
+    use tonic::codegen::*;
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Images";
+    /// The methods that a [`ImagesServer`] calls.
+    #[async_trait]
+    pub trait Images: Send + Sync + 'static {
+        async fn prune_images(
+            &self,
+            request: tonic::Request<super::PruneImagesRequest>,
+        ) -> Result<tonic::Response<super::PruneImagesResponse>, tonic::Status>;
+    }
+    /// Any manager answers, if the swarm has a leader.
+    #[derive(Debug)]
+    pub struct ImagesServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(ImagesServer);
+    impl<T, B> Service<http::Request<B>> for ImagesServer<T>
+    where
+        T: Images,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
+                "/skep.v1.Images/PruneImages" => {
+                    self.0.unary(request, |service, call| T::prune_images(service, call))
+                }
+                _ => crate::grpc::server::unimplemented(),
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListContainersRequest {
     #[prost(oneof = "list_containers_request::Subject", tags = "1, 2")]
     pub subject: ::core::option::Option<list_containers_request::Subject>,
@@ -1570,6 +1700,9 @@ pub struct NodeCommand {
     pub call: ::core::option::Option<ContainerCall>,
     #[prost(string, tag = "3")]
     pub container_id: ::prost::alloc::string::String,
+    /// If this is set, `call` is empty.
+    #[prost(message, optional, tag = "4")]
+    pub images: ::core::option::Option<ImageCommand>,
 }
 /// Except for STATE and FORWARD, each is a request of Docker's Engine API, and the data is its body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -2914,6 +3047,9 @@ pub struct DiagnosisReport {
     pub socket_mounts: ::prost::alloc::vec::Vec<SocketMount>,
     #[prost(message, repeated, tag = "17")]
     pub failures: ::prost::alloc::vec::Vec<RepeatedFailure>,
+    /// Whether the local engine says that it runs a manager.
+    #[prost(bool, tag = "18")]
+    pub is_engine_manager: bool,
 }
 /// A background activity that keeps failing.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2949,6 +3085,9 @@ pub struct SocketMount {
     /// Why the daemon cannot replace the socket while the container runs. Empty if it can.
     #[prost(string, tag = "5")]
     pub obstacle: ::prost::alloc::string::String,
+    /// Whether a connection from before the replacement is still open, and gets no swarm events.
+    #[prost(bool, tag = "6")]
+    pub has_old_connection: bool,
 }
 /// The machine of a daemon. A number is 0 if it could not be read.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -38,6 +38,7 @@ const SOURCES: &[&str] = &[
     "skep/v1/daemon.proto",
     "skep/v1/deployments.proto",
     "skep/v1/diagnosis.proto",
+    "skep/v1/images.proto",
     "skep/v1/lists.proto",
     "skep/v1/moves.proto",
     "skep/v1/networks.proto",

@@ -32,13 +32,36 @@ impl Template {
         parse::pieces(text).map(Template)
     }
 
-    /// The paths of the fields, for the columns of a table.
-    pub(crate) fn paths(&self) -> Vec<String> {
-        let path = |piece: &Piece| match piece {
-            Piece::Value(Expression::Path(path)) => Some(path.join(".")),
-            _ => None,
-        };
-        self.0.iter().filter_map(path).collect()
+    /// Splits it at its tabs.
+    pub(crate) fn columns(self) -> Vec<Template> {
+        let (mut columns, mut pieces) = (Vec::new(), Vec::new());
+        for piece in self.0 {
+            let Piece::Text(text) = piece else {
+                pieces.push(piece);
+                continue;
+            };
+            for (index, part) in text.split('\t').enumerate() {
+                if index > 0 {
+                    columns.push(Template(std::mem::take(&mut pieces)));
+                }
+                pieces.extend((!part.is_empty()).then(|| Piece::Text(part.to_owned())));
+            }
+        }
+        columns.push(Template(pieces));
+        columns
+    }
+
+    /// The heading of a column: its text, with the heading of a field in place of each action.
+    pub(crate) fn heading(&self, of_field: impl Fn(&str) -> String) -> String {
+        let of_action = |expression| first_path(expression).map(|path| of_field(&path.join(".")));
+        self.0
+            .iter()
+            .filter_map(|piece| match piece {
+                Piece::Text(text) => Some(text.clone()),
+                Piece::Value(expression) => of_action(expression),
+                Piece::Block { branches, .. } => of_action(&branches.first()?.of),
+            })
+            .collect()
     }
 
     /// Fills the fields in from `object`.
@@ -47,6 +70,14 @@ impl Template {
         let scope = Scope { root: object, dot: object.clone(), variables: Vec::new() };
         render(&self.0, &scope, &mut text)?;
         Ok(text)
+    }
+}
+
+fn first_path(expression: &Expression) -> Option<&[String]> {
+    match expression {
+        Expression::Path(path) | Expression::Variable(_, path) => Some(path),
+        Expression::Call(_, arguments) => arguments.iter().find_map(first_path),
+        Expression::Literal(_) => None,
     }
 }
 
@@ -267,5 +298,16 @@ mod tests {
         ] {
             assert!(render(template).is_err(), "{template}");
         }
+    }
+
+    #[test]
+    fn columns_keep_their_text_and_functions() {
+        let columns =
+            Template::parse(r"{{.Name}}: {{.Slot}}\t[{{upper .Name}}]").unwrap().columns();
+        let row = json!({ "Name": "web", "Slot": 2 });
+        let cells = columns
+            .iter()
+            .map(|cell| [cell.heading(str::to_uppercase), cell.render(&row).unwrap()]);
+        assert_eq!(Vec::from_iter(cells), [["NAME: SLOT", "web: 2"], ["[NAME]", "[WEB]"]]);
     }
 }

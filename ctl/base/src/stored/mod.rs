@@ -9,6 +9,7 @@ use crate::{
     input::pairs,
     name_arg::NameArg,
     objects::{Selection, Stored},
+    order::natural,
     output::{Column, InspectOptions, ListOptions},
     resolve::resolve,
     session::Session,
@@ -68,7 +69,7 @@ pub async fn list<S: Shown>(command: List, mut session: Session) -> Result<(), F
     let selection = selection(&command.filter)?;
     let found = S::list(&session.connection, selection).await;
     let mut found = found.map_err(Failure::call(format!("list {}s", S::NOUN)))?;
-    found.sort_by(|a, b| (a.name(), a.id()).cmp(&(b.name(), b.id())));
+    found.sort_by_cached_key(|object| (natural(object.name()), object.id().to_owned()));
     let rows: Vec<Value> = found.iter().map(S::row).collect();
     session.output.list(S::COLUMNS, &rows, &command.options)
 }

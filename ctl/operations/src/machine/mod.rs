@@ -183,10 +183,13 @@ fn firewall(state: &MachineState) -> Vec<Finding> {
         let socket = state.docker_socket.display();
         let what =
             format!("cannot read the firewall backend of the Docker Engine at {socket}: {error}");
-        let advice = "Run the check as root, or set --docker-socket.";
+        let advice =
+            "Start Docker if it is stopped. Else run the check as root, or set --docker-socket.";
         return vec![Finding::new(ID, Severity::Unchecked, what, advice)];
     }
-    let backend = state.engine().and_then(|engine| engine.firewall_backend.as_ref());
+    // An engine that is in a swarm has that feature.
+    let outside = state.engine().filter(|engine| engine.swarm.local_node_state != "active");
+    let backend = outside.and_then(|engine| engine.firewall_backend.as_ref());
     if !backend.is_some_and(|backend| backend.driver.starts_with("nftables")) {
         return Vec::new();
     }
@@ -254,7 +257,7 @@ mod tests {
         let ports = |ports: &[u16]| Ok(ports.iter().copied().collect());
         let manager = || engine(true, "iptables");
         let denied = || io::Error::from(io::ErrorKind::PermissionDenied);
-        let table: [(MachineState, &[&str]); 10] = [
+        let table: [(MachineState, &[&str]); 11] = [
             (healthy(), &[]),
             (
                 MachineState { listening: ports(&[2377, 7946]), engine: manager(), ..healthy() },
@@ -277,8 +280,14 @@ mod tests {
             (MachineState { listening: Err(denied()), ..healthy() }, &["swarm-port Unchecked"]),
             (MachineState { free_bytes: Ok(0), ..healthy() }, &["disk-space Problem"]),
             (MachineState { free_bytes: Err(denied()), ..healthy() }, &["disk-space Unchecked"]),
+            (MachineState { engine: engine(true, "nftables"), ..healthy() }, &[]),
             (
-                MachineState { engine: engine(false, "nftables"), ..healthy() },
+                MachineState {
+                    engine: engine(false, "nftables").map(|found| {
+                        found.map(|engine| Engine { swarm: Swarm::default(), ..engine })
+                    }),
+                    ..healthy()
+                },
                 &["nftables-firewall Warning"],
             ),
             (

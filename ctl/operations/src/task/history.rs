@@ -45,7 +45,9 @@ impl<Row> History<Row> {
     /// The rows in their order. `mark` gets each one that stands below a newer task of its slot.
     pub(crate) fn sorted(self, names: &Names, mut mark: impl FnMut(&mut Row)) -> Vec<Row> {
         let mut services = Vec::from_iter(self.0);
-        services.sort_by_cached_key(|(id, _)| (names.of(id).to_owned(), id.clone()));
+        services.sort_by_cached_key(|(id, _)| {
+            (skep_ctl_base::order::natural(names.of(id)), id.clone())
+        });
         let mut rows = Vec::new();
         for (service_id, mut tasks) in services {
             tasks.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));

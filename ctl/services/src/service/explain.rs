@@ -60,7 +60,7 @@ impl Explain {
             Format::Template(template) => {
                 session.output.line(template.render(&value(&explained)).map_err(refused)?)
             }
-            Format::Fields(_) => {
+            Format::Fields(_) | Format::Columns(_) => {
                 let text = "--format: an explanation is not a table; use json or a template";
                 Err(Failure::Usage(text.into()))
             }

@@ -7,6 +7,7 @@ use skep_ctl_base::{
     errors::Failure,
     name_arg::NameArg,
     objects::Stored as _,
+    order::natural,
     output::{Format, ListOptions, short_id},
     resolve::resolve,
     session::Session,
@@ -68,7 +69,7 @@ impl List {
         let word = |s: &Service| shapes::words::mode(s.spec.as_ref().and_then(|s| s.mode.as_ref()));
         services
             .retain(|s| modes.is_empty() || modes.iter().any(|m| m.eq_ignore_ascii_case(word(s))));
-        services.sort_by(|a, b| (a.name(), &a.id).cmp(&(b.name(), &b.id)));
+        services.sort_by_cached_key(|service| (natural(service.name()), service.id().to_owned()));
         let statuses = self.statuses(&session, &services).await?;
         let cut = self.options.format == Format::Table && !self.options.quiet && !self.no_trunc;
         let rows: Vec<Value> = services

@@ -8,6 +8,7 @@ use skep_ctl_base::{
     errors::Failure,
     name_arg::NameArg,
     objects::{Selection, Stored as _},
+    order::natural,
     output::{Column, ListOptions, column},
     session::Session,
 };
@@ -61,7 +62,9 @@ impl List {
         let is_asked = |name: &str| {
             self.filter.is_empty() || self.filter.iter().any(|start| name.starts_with(start))
         };
-        let rows: Vec<Value> = services_by_stack(&services)
+        let mut stacks = Vec::from_iter(services_by_stack(&services));
+        stacks.sort_by_cached_key(|(name, _)| natural(name));
+        let rows: Vec<Value> = stacks
             .into_iter()
             .filter(|(name, _)| is_asked(name))
             .map(|(name, count)| json!({ "ID": name, "Name": name, "Services": count }))

@@ -6,6 +6,7 @@ use serde_json::Value;
 use skep_ctl_base::{
     errors::Failure,
     objects::Stored as _,
+    order::natural,
     output::{Format, ListOptions, short_id},
     session::Session,
     stored::{self, Shown as _, rows::network_driver},
@@ -50,7 +51,7 @@ impl List {
             let used = usage::in_use(&session.connection).await?;
             networks.retain(|network| own.dangling.contains(&!used.contains(&network.id)));
         }
-        networks.sort_by(|a, b| (a.name(), &a.id).cmp(&(b.name(), &b.id)));
+        networks.sort_by_cached_key(|network| (natural(network.name()), network.id().to_owned()));
         let cut = self.options.format == Format::Table && !self.options.quiet && !self.no_trunc;
         let rows: Vec<Value> = networks
             .iter()

@@ -10,6 +10,7 @@ use skep_ctl_base::{
     fields,
     input::pairs,
     objects::Stored as _,
+    order::natural,
     output::{Column, Format, ListOptions, column},
     resolve::own_node_id,
     session::Session,
@@ -53,7 +54,7 @@ impl List {
         let Session { connection, output } = &mut session;
         let reply = machines::list(&mut &*connection, filters(&self.filter)?).await;
         let mut nodes = reply.map_err(Failure::call("list nodes"))?;
-        nodes.sort_by(|a, b| (a.name(), a.id()).cmp(&(b.name(), b.id())));
+        nodes.sort_by_cached_key(|node| (natural(node.name()), node.id().to_owned()));
         let own = own_node_id(connection).await?;
         let cluster = if self.needs_cluster() { Some(cluster(connection).await?) } else { None };
 

@@ -4,6 +4,7 @@ mod drain;
 mod left_behind;
 mod list;
 mod pretty;
+mod prune;
 mod tasks;
 mod update;
 
@@ -30,6 +31,7 @@ pub enum Command {
     Update(update::Update),
     Promote(update::Promote),
     Demote(update::Demote),
+    Prune(prune::Prune),
     #[command(alias = "remove")]
     Rm(Remove),
 }
@@ -69,6 +71,7 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Update(update) => update.run(session).await,
         Command::Promote(promote) => promote.run(session).await,
         Command::Demote(demote) => demote.run(session).await,
+        Command::Prune(prune) => prune.run(session).await,
         Command::Rm(remove) => stored::remove::<Node>(&remove.nodes, remove.force, session).await,
     }
 }

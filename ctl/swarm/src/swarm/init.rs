@@ -18,6 +18,10 @@ pub struct Init {
     /// Advertised address, HOST or HOST:PORT [default: that of the daemon]
     #[arg(long, value_name = "ADDR")]
     advertise_addr: Option<String>,
+    /// Address or interface that this node listens on, with an optional port [default: that of the
+    /// daemon]
+    #[arg(long, value_name = "ADDR")]
+    listen_addr: Option<String>,
     /// Require an unlock key to restart managers
     #[arg(long)]
     autolock: bool,
@@ -61,6 +65,7 @@ impl Init {
         let has_data_path_addr = self.data_path_addr.is_some();
         let request = InitRequest {
             advertise_addr: self.advertise_addr.unwrap_or_default(),
+            listen_addr: self.listen_addr.unwrap_or_default(),
             force_new_cluster: self.force_new_cluster,
             autolock: self.autolock,
             data_path_addr: self.data_path_addr.unwrap_or_default(),

@@ -15,6 +15,10 @@ pub struct Join {
     /// Advertised address, HOST or HOST:PORT [default: that of the daemon]
     #[arg(long, value_name = "ADDR")]
     advertise_addr: Option<String>,
+    /// Address or interface that this node listens on, with an optional port [default: that of the
+    /// daemon]
+    #[arg(long, value_name = "ADDR")]
+    listen_addr: Option<String>,
     /// Availability of this node [default: active with a Docker Engine, else that of the daemon]
     #[arg(long, ignore_case = true)]
     availability: Option<Availability>,
@@ -43,6 +47,7 @@ impl Join {
             remote_addrs: self.remote,
             token,
             advertise_addr: self.advertise_addr.unwrap_or_default(),
+            listen_addr: self.listen_addr.unwrap_or_default(),
             data_path_addr: self.data_path_addr.unwrap_or_default(),
             availability: self.availability.map(|a| a.word().to_owned()).unwrap_or_default(),
         };

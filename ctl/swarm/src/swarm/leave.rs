@@ -20,6 +20,10 @@ impl Leave {
         let request = membership::request(connection, LeaveRequest { force: self.force });
         let reply = connection.daemon().leave(request).await;
         reply.map_err(Failure::call("leave the swarm"))?;
+        // A user has no access any more.
+        if let Ok(status) = connection.status().await {
+            membership::warn_about_engine(&status);
+        }
         session.output.line("Node left the swarm.")
     }
 }

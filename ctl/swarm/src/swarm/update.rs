@@ -5,7 +5,10 @@ use std::time::Duration;
 use skep_ctl_base::{errors::Failure, input::wire_duration, session::Session};
 use skep_ctl_operations::cluster::{cluster, set_fast_timing, update_cluster};
 use skep_input::duration::duration_text;
-use skep_objects::cluster::{PROMETHEUS_URL_LABEL, STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL};
+use skep_objects::{
+    cluster::{PROMETHEUS_URL_LABEL, STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL},
+    image_cleanup::{self, ImageCleanup},
+};
 use skep_proto::{
     dead_managers::DEAD_AFTER_LABEL,
     lost_nodes::{AT_ONCE_LABEL, NodeShare, PER_MINUTE_LABEL},
@@ -28,6 +31,9 @@ pub struct Update {
     /// Number of tasks to keep in the history of each slot
     #[arg(long, value_name = "NUMBER")]
     task_history_limit: Option<i64>,
+    /// Remove the images of old tasks from a node whose disk is this full; on is 80% [default: off]
+    #[arg(long, value_name = "on|off|PERCENT")]
+    image_cleanup: Option<ImageCleanup>,
     /// Make replicated services with local data sticky, unless their label says otherwise
     #[arg(long, help_heading = "Services", value_name = "true|false", action = clap::ArgAction::Set)]
     sticky_default: Option<bool>,
@@ -120,6 +126,7 @@ impl Update {
             (STICKY_DEFAULT_LABEL, self.sticky_default.map(|is_on| is_on.to_string())),
             (SWARM_CRONJOB_LABEL, self.swarm_cronjob.map(|is_on| is_on.to_string())),
             (PROMETHEUS_URL_LABEL, self.prometheus_url.clone()),
+            (image_cleanup::LABEL, self.image_cleanup.map(|setting| setting.to_string())),
         ];
         for (label, value) in settings {
             let Some(value) = value else { continue };

@@ -51,6 +51,7 @@ const SWARM_CHECKS: &[fn(&Inventory) -> Vec<Finding>] = &[
     settings::autolock,
     nodes::down,
     nodes::engine_versions,
+    nodes::snapshot_crash,
     clocks::managers,
     clocks::this_machine,
     services::updates,

@@ -1,6 +1,8 @@
 //! Checks of the nodes: those that would miss the takeover, and engine versions that are untested
 //! with Skep.
 
+use std::ops::RangeInclusive;
+
 use skep_ctl_base::objects::Stored as _;
 use skep_diagnosis::{
     Finding, Severity,
@@ -10,8 +12,10 @@ use skep_proto::swarmkit::{Node, node_status::State};
 
 use crate::inventory::{Inventory, engine_version, is_skep};
 
-/// The oldest engine that joins Skep in its tests, as year or major version and minor version.
-const OLDEST_TRIED: (u32, u32) = (20, 10);
+/// The oldest engine that joins Skep in its tests.
+const OLDEST_TRIED: [u32; 3] = [20, 10, 0];
+/// As leaders, these engines damage a snapshot of more than 4 MiB that they send, or crash.
+const SNAPSHOT_CRASH: RangeInclusive<[u32; 3]> = [29, 1, 0]..=[29, 4, 3];
 
 fn names(nodes: &[&Node]) -> String {
     let names: Vec<&str> = nodes.iter().map(|node| node.name()).collect();
@@ -76,10 +80,32 @@ pub fn engine_versions(inventory: &Inventory) -> Vec<Finding> {
     old.into_iter().chain(unknown).collect()
 }
 
-/// Parses the major and minor version: `20.10.24+dfsg1` gives 20 and 10.
-fn version(text: &str) -> Option<(u32, u32)> {
-    let mut numbers = text.split('.').map(|number| number.parse().ok());
-    Some((numbers.next()??, numbers.next()??))
+/// Managers that can crash when they send the swarm's state to a new manager.
+pub fn snapshot_crash(inventory: &Inventory) -> Vec<Finding> {
+    let is_affected = |node: &&Node| {
+        version(engine_version(node)).is_some_and(|own| SNAPSHOT_CRASH.contains(&own))
+    };
+    let managers: Vec<&Node> = inventory.stock_managers().filter(is_affected).collect();
+    if managers.is_empty() {
+        return Vec::new();
+    }
+    let what = format!(
+        "a leader with Docker Engine 29.1.0 to 29.4.3 can crash when a manager joins, if its \
+         snapshot has more than 4 MiB: {}",
+        names(&managers)
+    );
+    let advice = "Upgrade these engines first, unless the snapshots there are smaller:";
+    vec![
+        Finding::new("snapshot-crash", Severity::Warning, what, advice)
+            .commands([command(["ls", "-lh", "/var/lib/docker/swarm/raft/snap-v3-encrypted"])])
+            .objects(managers.iter().map(|node| &node.id)),
+    ]
+}
+
+/// Parses a version such as `20.10.24+dfsg1`.
+fn version(text: &str) -> Option<[u32; 3]> {
+    let mut numbers = text.split(['.', '+', '-']).map(|number| number.parse().ok());
+    Some([numbers.next()??, numbers.next()??, numbers.next().flatten().unwrap_or(0)])
 }
 
 #[cfg(test)]
@@ -113,6 +139,15 @@ mod tests {
             let inventory = Sample::default().worker("w1").engine_version(version).inventory();
             let found = brief(&engine_versions(&inventory));
             assert_eq!(found.first().map(String::as_str), expected, "{version}");
+        }
+    }
+
+    #[test]
+    fn managers_that_can_crash_on_a_snapshot_are_named() {
+        for (version, count) in [("29.0.4", 0), ("29.1.0", 1), ("29.4.3+dfsg1", 1), ("29.5.0", 0)] {
+            let sample = Sample::default().worker("w1").engine_version("29.2.1");
+            let inventory = sample.manager("m1").engine_version(version).inventory();
+            assert_eq!(snapshot_crash(&inventory).len(), count, "{version}");
         }
     }
 }

@@ -2,14 +2,14 @@
 //! role, and a socket that answers swarm calls. Both come from a paired Skep manager. And whether
 //! the demotion has ended in the engine itself.
 
-use std::{collections::BTreeSet, path::Path, time::Duration};
+use std::collections::BTreeSet;
 
 use skep_ctl_base::{
     errors::{Failure, one_line},
+    findings::lines,
     objects::Stored as _,
 };
-use skep_ctl_operations::machine::engine;
-use skep_diagnosis::finding::shortened;
+use skep_diagnosis::{finding::shortened, socket_mounts::old_connections};
 use skep_proto::{
     pairing::{is_managers_engine, mounts_docker_socket, partner_id},
     skep::{DiagnoseRequest, DiagnosisManager},
@@ -17,22 +17,41 @@ use skep_proto::{
 };
 
 use super::Runner;
-use crate::{check::constraints::constrained, inventory::Inventory, observe::SwarmView};
-
-/// How long the engine of this machine gets to say what it is.
-const ENGINE_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::{
+    check::{constraints::constrained, severity_word},
+    inventory::Inventory,
+    observe::SwarmView,
+};
 
 impl Runner {
+    async fn manager_reports(&self) -> Result<Vec<DiagnosisManager>, Failure> {
+        let connection = &self.session.connection;
+        let reply =
+            connection.diagnosis().diagnose(connection.request(DiagnoseRequest::default())).await;
+        Ok(reply.map_err(Failure::call("ask the Skep managers"))?.into_inner().managers)
+    }
+
+    /// Names the containers whose event streams have no swarm events any more.
+    pub(super) async fn warn_of_old_connections(&mut self) -> Result<(), Failure> {
+        // The takeover has succeeded, and `skep doctor` names them too.
+        for manager in self.manager_reports().await.unwrap_or_default() {
+            let mounts = manager.report.unwrap_or_default().socket_mounts;
+            let found = old_connections(&manager.hostname, &mounts);
+            for line in found.iter().flat_map(|finding| lines(finding, severity_word)) {
+                self.session.output.line(line)?;
+            }
+        }
+        Ok(())
+    }
+
     /// What has to happen before the next stock manager is demoted; `None` if nothing.
     pub(super) async fn demotion_obstacle(&self) -> Result<Option<String>, Failure> {
         let connection = &self.session.connection;
-        let request = connection.request(DiagnoseRequest::default());
-        let diagnosis = connection.diagnosis().diagnose(request).await;
-        let diagnosis = diagnosis.map_err(Failure::call("ask the Skep managers"))?.into_inner();
+        let reports = self.manager_reports().await?;
         // Read after the reports: a daemon that pairs in between would look like one without an
         // engine.
         let inventory = Inventory::gather(connection).await?;
-        let mut managers = diagnosis.managers.iter();
+        let mut managers = reports.iter();
         let allows = self.wanted.allow_socket_loss;
         let of_daemon = managers.find_map(|manager| daemon_obstacle(&inventory, manager, allows));
         Ok(of_daemon.or_else(|| service_obstacle(&inventory, allows)).map(|text| one_line(&text)))
@@ -44,14 +63,17 @@ impl Runner {
         &self,
         view: &SwarmView,
     ) -> Result<Option<String>, Failure> {
-        if view.node(&view.own).is_none_or(|own| own.partner.is_none()) {
-            return Ok(None);
-        }
-        let socket = self.session.connection.status().await?.engine_socket;
-        // An engine that does not respond was demoted as one that is down.
-        let engine = engine::ask(Path::new(&socket), ENGINE_TIMEOUT).await;
-        let wait = "wait for the Docker Engine of this machine to stop its manager; if that takes minutes, restart Docker";
-        Ok(engine.is_ok_and(|engine| engine.swarm.control_available).then(|| wait.to_owned()))
+        let is_stopping = |manager: &DiagnosisManager| {
+            view.node(&manager.node_id).is_some_and(|node| node.partner.is_some())
+                && manager.report.as_ref().is_some_and(|report| report.is_engine_manager)
+        };
+        Ok(self.manager_reports().await?.into_iter().find(is_stopping).map(|manager| {
+            format!(
+                "wait for the Docker Engine on {} to stop its manager; if that takes minutes, \
+                 restart Docker there, which restarts its containers",
+                manager.hostname
+            )
+        }))
     }
 }
 

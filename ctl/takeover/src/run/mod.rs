@@ -143,7 +143,8 @@ impl Runner {
                     return Ok(());
                 }
                 self.explain_wait(condition, &view).await?;
-                self.progress_timeout.wait(&describe::action(&step, &view), true)?;
+                let waited = self.progress_timeout.wait(&describe::action(&step, &view), true);
+                waited.inspect_err(|_| explain_timeout(condition, &view))?;
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
@@ -388,6 +389,9 @@ impl Runner {
 
     async fn finish(&mut self, log: Log, view: &SwarmView) -> Result<(), Failure> {
         let Log { file, record, _lock } = log;
+        if record.goal.direction == Direction::Takeover {
+            self.warn_of_old_connections().await?;
+        }
         let output = &mut self.session.output;
         if record.goal.direction == Direction::Takeover {
             file.update(|| record.clone(), |record| record.phase = Phase::Finish)?;
@@ -412,6 +416,18 @@ impl Runner {
         }
         file.remove()?;
         output.line("Done: all managers are stock managers.")
+    }
+}
+
+fn explain_timeout(condition: &WaitCondition, view: &SwarmView) {
+    if let WaitCondition::Worker(id) = condition
+        && let Some(engine) = view.node(id).filter(|node| node.kind == Kind::Stock)
+    {
+        eprintln!(
+            "If the log of Docker on {} ends with 'Stopping manager', restart Docker there. Its \
+             containers restart too.",
+            one_line(&engine.name)
+        );
     }
 }
 

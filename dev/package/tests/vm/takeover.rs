@@ -53,6 +53,9 @@ fn a_stack_survives_takeover_restarts_upgrade_undo_and_purge() {
     manager.expect(SOCKET_INODE, &inode);
     manager.wait_for("skep backup verify /home/alice/backups/*.backup > /dev/null", "");
 
+    lab.step("exec, users, restart of skepd under an exec");
+    swarm.undisturbed(|| exec_and_users(manager));
+
     lab.step("stale VXLAN interface");
     manager.run("ip link add vx-001fff-abcde type vxlan id 8191 dstport 4789 proxy l2miss l3miss");
     manager.wait_for("test ! -e /sys/class/net/vx-001fff-abcde", "");
@@ -83,6 +86,23 @@ fn a_stack_survives_takeover_restarts_upgrade_undo_and_purge() {
     });
     manager.expect(&format!("runuser -u alice -- {NODE_IDS}"), &node_ids);
     lab.finish();
+}
+
+fn exec_and_users(manager: &Guest) {
+    manager.wait_for("skep exec app_poller echo root", "root");
+    manager.run("skep user create bob; skep user grant bob debugger --stack app");
+    let token = manager.run("skep user token bob");
+    let as_bob = format!("runuser -u alice -- env SKEP_HOST=127.0.0.1 SKEP_TOKEN={token} skep");
+    manager.expect(&format!("{as_bob} exec app_web.one hostname"), "one");
+    manager.expect(&format!("{as_bob} service rm app_web || echo refused"), "refused");
+    manager.run("skep audit --user bob | grep Exec");
+    manager.expect(
+        "docker exec $(docker ps -q -f name=app_poller) sh -c 'echo row; sleep 600' > dump 2>&1 &
+        until test -s dump; do sleep 1; done
+        systemctl restart skepd
+        wait $! || grep -o 'skepd was restarted' dump",
+        "skepd was restarted",
+    );
 }
 
 struct Swarm<'a> {

@@ -125,7 +125,7 @@ async fn only_insecure_registries_are_asked_without_tls() {
             .await
             .unwrap_err()
             .to_string()
-            .starts_with("cannot reach")
+            .starts_with("cannot reach plain.test: it answers with HTTP")
     );
     assert!(registry.requests.lock().await.is_empty());
     assert_eq!(engine.inspect("plain.test:5000/app").await.unwrap(), expected());

@@ -25,7 +25,7 @@ pub fn missing() -> Option<String> {
 /// What answers of one version look like.
 pub struct Description {
     /// The whole file, which references point into.
-    file: Value,
+    pub file: Value,
     /// The schema of each answer, by its request and status.
     answers: BTreeMap<String, Value>,
 }

@@ -77,9 +77,17 @@ type Objects = BTreeMap<String, BTreeMap<String, Bytes>>;
 pub struct Manager {
     objects: Arc<Mutex<Objects>>,
     changes: Arc<Mutex<Vec<WatchMessage>>>,
+    /// The encoded requests of all calls.
+    pub requests: Arc<Mutex<Vec<Bytes>>>,
+    /// The state that the daemon reports; active if it is not set.
+    state: Option<DaemonState>,
 }
 
 impl Manager {
+    pub fn in_state(state: DaemonState) -> Manager {
+        Manager { state: Some(state), ..Manager::default() }
+    }
+
     /// Adds an object of a kind, or replaces the one of this id.
     pub fn put(&self, kind: &str, id: &str, encoded: impl Into<Bytes>) {
         let mut objects = self.objects.lock().unwrap();
@@ -125,13 +133,15 @@ impl Manager {
     }
 
     fn answers(&self, method: &str, request: Bytes) -> Result<Vec<Vec<u8>>, Status> {
+        self.requests.lock().unwrap().push(request.clone());
         let answer = match method {
+            "Init" | "Join" | "Leave" | "Unlock" => Vec::new(),
             "Watch" => {
                 let changes = self.changes.lock().unwrap();
                 return Ok(changes.iter().map(Message::encode_to_vec).collect());
             }
             "GetStatus" => GetStatusResponse {
-                state: DaemonState::Active.into(),
+                state: self.state.unwrap_or(DaemonState::Active).into(),
                 role: "swarm-manager".into(),
                 ..Default::default()
             }

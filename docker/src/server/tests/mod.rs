@@ -2,6 +2,7 @@
 
 mod described;
 mod description;
+mod fields;
 mod manager;
 mod newest;
 mod paired;

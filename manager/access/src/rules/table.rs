@@ -124,6 +124,9 @@ rules! {
         GetReport => admin();
         Diagnose => needs(View).filters::<skep::DiagnoseResponse>();
     }
+    "skep.v1.Images" {
+        PruneImages => admin().names::<skep::PruneImagesRequest>();
+    }
     "skep.v1.Moves" {
         Drain => admin().names::<skep::DrainRequest>();
         Rebalance => needs(Operate).checks::<skep::RebalanceRequest>();

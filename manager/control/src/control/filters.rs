@@ -20,6 +20,7 @@ pub(super) struct Filter<'a> {
     id_prefixes: &'a [String],
     name_prefixes: &'a [String],
     labels: Option<&'a BTreeMap<String, String>>,
+    ignores_case: bool,
 }
 
 /// The [`Filter`] in a request's own filters, which are a type of their own for each kind.
@@ -51,7 +52,12 @@ impl<'a> Filter<'a> {
         bounded(name_prefixes.len(), "name prefixes")?;
         bounded(labels.len(), "labels")?;
         let names = names.iter().map(String::as_str).collect();
-        Ok(Filter { names, id_prefixes, name_prefixes, labels: Some(labels) })
+        Ok(Filter { names, id_prefixes, name_prefixes, labels: Some(labels), ignores_case: false })
+    }
+
+    /// Name prefixes match in any letter case, as SwarmKit's do for secrets and configs.
+    pub(super) fn ignoring_case(self) -> Filter<'a> {
+        Filter { ignores_case: true, ..self }
     }
 
     /// The narrowest question to an index that covers the filter.
@@ -71,9 +77,13 @@ impl<'a> Filter<'a> {
         let prefixed = |prefixes: &[String], text: &str| {
             prefixes.is_empty() || prefixes.iter().any(|prefix| text.starts_with(prefix.as_str()))
         };
+        let starts_in_any_case = |prefix: &String| {
+            name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))
+        };
         (self.names.is_empty() || self.names.contains(name))
             && prefixed(self.id_prefixes, id)
-            && prefixed(self.name_prefixes, name)
+            && (prefixed(self.name_prefixes, name)
+                || self.ignores_case && self.name_prefixes.iter().any(starts_in_any_case))
             && self.labels.is_none_or(|wanted| labels_match(wanted, labels))
     }
 

@@ -203,7 +203,7 @@ macro_rules! rpcs {
             ) -> Result<Response<Vec<R>>, Status> {
                 let visits = control.visits::<$Kind>(common_filter!(request.filters)?.by());
                 let find = move |tables: &Tables| {
-                    let filter = common_filter!(request.filters)?;
+                    let filter = common_filter!(request.filters)?.ignoring_case();
                     Ok(filter.list_by(filter.by(), tables, own_labels, $Kind::is_listed, take))
                 };
                 control.query(visits, find).await

@@ -1,8 +1,9 @@
 //! Answers one call of a manager. It reaches only the container of the task that it names, and that
-//! container's execs.
+//! container's execs, or the images that may be removed.
 
 use std::{
     future::pending,
+    sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -10,6 +11,7 @@ use axum::{body::Body, response::Response};
 use futures::StreamExt as _;
 use http::StatusCode;
 use hyper_util::rt::TokioIo;
+use prost::Message as _;
 use serde_json::{Value, json};
 use skep_client::containers::{FrameReceiver, FrameSender};
 use skep_docker::server::{
@@ -18,14 +20,14 @@ use skep_docker::server::{
 };
 use skep_proto::skep::{
     ContainerAccess, ContainerCall, ContainerFailure, ContainerHead,
-    ContainerOperation as Operation, NodeCommand, container_frame::Kind,
+    ContainerOperation as Operation, ImageCommand, NodeCommand, container_frame::Kind,
     node_links_client::NodeLinksClient,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::{Status, transport::Channel};
 
 use super::{forward, request, sampler::ENGINE_STOPPED};
-use crate::{local_engine::unit, socket_mounts::TASK_LABEL};
+use crate::{images::Images, local_engine::unit, socket_mounts::TASK_LABEL};
 
 /// The engine answers from memory.
 const EVENTS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,6 +35,7 @@ const EVENTS_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct Answerer {
     pub engine: Engine,
+    pub images: Arc<Images>,
     /// The setting of the node's owner.
     pub access: ContainerAccess,
 }
@@ -48,10 +51,7 @@ impl Answerer {
                 return tracing::debug!(%status, "the manager did not take the answer to its call");
             }
         };
-        if let Err(status) = self
-            .serve(command.call.unwrap_or_default(), &command.container_id, &sender, input)
-            .await
-        {
+        if let Err(status) = self.serve(command, &sender, input).await {
             sender
                 .send(Kind::Failure(ContainerFailure {
                     code: status.code().into(),
@@ -64,14 +64,18 @@ impl Answerer {
 
     async fn serve(
         &self,
-        call: ContainerCall,
-        container_id: &str,
+        command: NodeCommand,
         sender: &FrameSender,
         input: FrameReceiver,
     ) -> Result<(), Status> {
+        let container_id = &command.container_id;
+        let call = command.call.filter(|_| command.images.is_none()).unwrap_or_default();
         self.check_access(call.operation())?;
         if unit::is_stopped(self.engine.socket()).await {
             return Err(Status::unavailable(ENGINE_STOPPED));
+        }
+        if let Some(images) = &command.images {
+            return self.serve_images(images, sender).await;
         }
         let container = self.container(&call, container_id).await?;
         let mut response = match call.operation() {
@@ -113,6 +117,20 @@ impl Answerer {
             }
             None => respond(response, sender).await,
         }
+    }
+
+    async fn serve_images(
+        &self,
+        command: &ImageCommand,
+        sender: &FrameSender,
+    ) -> Result<(), Status> {
+        let answer = self.images.answer(command).await.map_err(|error| match error.status() {
+            StatusCode::CONFLICT => Status::aborted(error.to_string()),
+            _ => failed(error),
+        })?;
+        sender.send_data(answer.encode_to_vec().into()).await;
+        sender.send(Kind::End(true)).await;
+        Ok(())
     }
 
     fn check_access(&self, operation: Operation) -> Result<(), Status> {

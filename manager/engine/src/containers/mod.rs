@@ -22,22 +22,23 @@ use skep_ca::{PeerName, connect};
 use skep_docker::server::engine::Engine;
 use skep_node::{
     daemon::{Daemon, State},
-    node::Node,
+    node::{Node, NodeFiles},
 };
-use skep_proto::skep::{ContainerAccess, NodeCommand, NodeReport};
+use skep_proto::skep::{NodeCommand, NodeReport};
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
 use self::answer::Answerer;
-use crate::local_engine::EngineConfig;
+use crate::{images::Images, local_engine::EngineConfig};
 
 /// Links the daemon's node to its managers whenever it is in a swarm. Returns when the daemon has
 /// ended; safe to drop.
 pub async fn run(daemon: &Daemon, config: &EngineConfig) {
     let mut states = daemon.watch_state();
+    let files = NodeFiles::new(&daemon.config().state_dir);
     loop {
         let serving = match &*states.borrow_and_update() {
-            State::Active(node) => serve(node, Engine::new(&config.socket), config.access).boxed(),
+            State::Active(node) => serve(node, config, &files).boxed(),
             _ => pending().boxed(),
         };
         tokio::select! {
@@ -51,12 +52,14 @@ pub async fn run(daemon: &Daemon, config: &EngineConfig) {
 
 fn serve(
     node: &Arc<Node>,
-    engine: Engine,
-    access: ContainerAccess,
+    config: &EngineConfig,
+    files: &NodeFiles,
 ) -> impl Future<Output = ()> + use<> {
+    let (engine, access) = (Engine::new(&config.socket), config.access);
+    let images = Arc::new(Images::new(engine.clone(), files.task_images()));
     let (report, reports) =
         watch::channel(NodeReport { access: access.into(), ..Default::default() });
-    let answerer = Answerer { engine: engine.clone(), access };
+    let answerer = Answerer { engine: engine.clone(), images: images.clone(), access };
     let bulk = LinkDial { node: Arc::downgrade(node), is_bulk: true };
     let answer = move |command: NodeCommand, addr: &str, channel: Channel| {
         let is_bulk = command.call.as_ref().is_some_and(|call| call.operation().is_bulk());
@@ -76,7 +79,7 @@ fn serve(
         LinkConfig { dial, reports, answer: Arc::new(answer), seed: rand::random() },
     );
     async move {
-        tokio::join!(links, sampler::run(engine, report));
+        tokio::join!(links, sampler::run(engine, report), images.observe());
     }
 }
 

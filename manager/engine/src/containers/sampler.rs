@@ -1,6 +1,6 @@
 //! Makes the node's reports from what the engine says about the containers of tasks.
 
-use std::{collections::HashMap, path::PathBuf};
+use std::collections::HashMap;
 
 use futures::{StreamExt as _, stream};
 use skep_agent::link::REPORT_INTERVAL;
@@ -8,15 +8,18 @@ use skep_docker::server::{
     engine::{Engine, get},
     error::ApiError,
 };
-use skep_proto::skep::{ContainerAccess, DiskSpace, NodeReport, TaskUsage};
+use skep_proto::skep::{ContainerAccess, NodeReport, TaskUsage};
 use tokio::{
     sync::watch,
-    task::spawn_blocking,
     time::{MissedTickBehavior, interval},
 };
 
 use super::sample::Sample;
-use crate::{local_engine::unit, socket_mounts::TASK_LABEL};
+use crate::{
+    disks::{Folders, space},
+    local_engine::unit,
+    socket_mounts::TASK_LABEL,
+};
 
 /// The problem of a node whose engine must not be called, because that would start it.
 pub const ENGINE_STOPPED: &str = "its Docker Engine is stopped; start it";
@@ -26,7 +29,7 @@ const REQUESTS_MAX: usize = 64;
 /// Replaces the report at each interval, and keeps its access. Never returns; safe to drop.
 pub async fn run(engine: Engine, report: watch::Sender<NodeReport>) {
     let access = report.borrow().access();
-    let mut sampler = Sampler { engine, previous: HashMap::new(), data_dir: None };
+    let mut sampler = Sampler { engine, previous: HashMap::new(), folders: None };
     let mut ticks = interval(REPORT_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -47,13 +50,13 @@ struct Sampler {
     engine: Engine,
     /// By the ID of the task.
     previous: HashMap<String, Sample>,
-    /// Forgotten when the engine is away, because it may return with another one.
-    data_dir: Option<PathBuf>,
+    /// Forgotten when the engine is away, because it may return with others.
+    folders: Option<Folders>,
 }
 
 impl Sampler {
     async fn report(&mut self) -> Result<NodeReport, ApiError> {
-        let known_dir = self.data_dir.take();
+        let known = self.folders.take();
         let listed = self.engine.ask(get("/containers/json")).await?;
         let containers = listed.as_array().into_iter().flatten();
         let requests: Vec<_> = containers
@@ -71,19 +74,13 @@ impl Sampler {
             })
         };
         let tasks = self.previous.iter().filter_map(usage).collect();
-        let dir = match known_dir {
-            Some(dir) => dir,
-            None => self.engine.ask(get("/info")).await?["DockerRootDir"]
-                .as_str()
-                .unwrap_or_default()
-                .into(),
+        let folders = match known {
+            Some(folders) => folders,
+            None => Folders::of(&self.engine).await?,
         };
-        self.data_dir = Some(dir.clone());
-        Ok(NodeReport {
-            tasks,
-            disk: spawn_blocking(move || disk(dir)).await.ok().flatten(),
-            ..Default::default()
-        })
+        let (disk, image_disk) = (space(&folders.data).await, space(&folders.images).await);
+        self.folders = Some(folders);
+        Ok(NodeReport { tasks, disk, image_disk, ..Default::default() })
     }
 }
 
@@ -93,14 +90,4 @@ async fn sample(engine: &Engine, container_id: &str, task_id: &str) -> Option<(S
         .await
         .ok()?;
     Some((task_id.to_owned(), Sample::of(&stats)?))
-}
-
-/// A daemon in a container may not see the folder.
-fn disk(dir: PathBuf) -> Option<DiskSpace> {
-    let space = skep_diagnosis::disk::space(&dir).ok().filter(|_| dir.exists())?;
-    Some(DiskSpace {
-        path: dir.display().to_string(),
-        total_bytes: space.total_bytes,
-        free_bytes: space.free_bytes,
-    })
 }

@@ -105,7 +105,7 @@ impl Follower {
                 ));
                 Ok(())
             }
-            Step::Leave if self.follows() => {
+            Step::Leave if self.config.follows => {
                 self.engine.call(engine::post("/swarm/leave", &Value::Null), LEAVE_TIMEOUT).await?;
                 info!("the Docker Engine of this machine left the swarm too");
                 self.membership = Membership::default();
@@ -134,6 +134,9 @@ impl Follower {
         let daemon_id = status.node_id.clone();
         self.membership =
             Membership { daemon_id, is_new: true, needs_activation, ..Membership::default() };
+        // A daemon on loopback is behind a proxy, which does not carry the engine's gossip.
+        let own = Some(self.daemon.config().listen_ip()).filter(|ip| !ip.is_loopback());
+        options.listen_ip = options.listen_ip.or(own);
         let joined = join::join(&self.engine, &node, status, options).await;
         // After a timeout it continues to join.
         let info = engine_info(&self.engine).await?;
@@ -177,7 +180,7 @@ impl Follower {
         result
     }
 
-    /// Whether the engine joins and leaves with the daemon. An upgrade turns on `--engine auto`,
+    /// Whether the engine joins with the daemon. An upgrade turns on `--engine auto`,
     /// and that must not put tasks on a dedicated manager.
     fn follows(&self) -> bool {
         let files = NodeFiles::new(&self.daemon.config().state_dir);

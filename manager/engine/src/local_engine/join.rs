@@ -49,9 +49,11 @@ pub async fn join(
         return Err(Problem::NoToken { socket: engine.socket().to_owned() });
     }
     let manager = first_reachable(managers(daemon)).await?;
+    let listen_ip = options.listen_ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+    let advertise_ip = options.advertise_ip.or_else(|| advertised_ip(daemon));
     let body = json!({
-        "ListenAddr": format!("0.0.0.0:{}", manager_port(daemon)),
-        "AdvertiseAddr": advertised_ip(daemon).map(|ip| ip.to_string()).unwrap_or_default(),
+        "ListenAddr": SocketAddr::new(listen_ip, manager_port(daemon)),
+        "AdvertiseAddr": advertise_ip.map(|ip| ip.to_string()).unwrap_or_default(),
         "DataPathAddr": options.data_path_addr,
         "RemoteAddrs": [manager],
         "JoinToken": *token,

@@ -5,6 +5,7 @@
 //! matter which of them was restarted, started late or was reset. An engine in another swarm is
 //! left alone. The leader's side is in `skep-services`.
 
+mod addresses;
 mod follower;
 mod join;
 mod pair;
@@ -21,7 +22,7 @@ use parking_lot::Mutex;
 use skep_docker::server::engine::Engine;
 use skep_node::{
     daemon::{Daemon, State},
-    engine::{EngineJoinOptions, LocalEngine},
+    engine::{EngineAddresses, EngineJoinOptions, LocalEngine},
 };
 use skep_proto::skep::{ContainerAccess, GetStatusResponse};
 use tokio::{
@@ -129,8 +130,14 @@ impl PairedEngine {
                 Err(_) => (retry_delay, CHECK_INTERVAL.min(retry_delay * 2)),
             };
             retry_delay = next;
-            let is_in_swarm = matches!(daemon.state(), State::Active(_));
-            let problem = result.err().filter(|_| is_in_swarm).map(|problem| problem.to_string());
+            let problem = result.err().and_then(|problem| match daemon.state() {
+                State::Active(_) => Some(problem.to_string()),
+                State::Inactive { reason: None } if self.config.follows => {
+                    let socket = self.config.socket.clone();
+                    Some(Problem::NotLeft { socket, cause: Box::new(problem) }.to_string())
+                }
+                _ => None,
+            });
             if problem.is_some() && problem != self.problem() {
                 warn!(problem, "the Docker Engine of this machine is not paired");
             }
@@ -161,6 +168,16 @@ impl LocalEngine for PairedEngine {
             && follower::engine_info(&Engine::new(socket))
                 .await
                 .is_ok_and(|info| !info.swarm.is_inactive())
+    }
+
+    async fn addresses(&self) -> Option<EngineAddresses> {
+        let info = follower::engine_info(&Engine::new(&self.config.socket)).await.ok()?;
+        addresses::read(&info).await
+    }
+
+    async fn is_manager(&self) -> bool {
+        let info = follower::engine_info(&Engine::new(&self.config.socket)).await;
+        info.is_ok_and(|info| info.swarm.control_available)
     }
 
     fn set_options(&self, options: EngineJoinOptions) {

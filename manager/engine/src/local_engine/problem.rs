@@ -18,6 +18,10 @@ pub enum Problem {
         "The node of the Docker Engine was removed from the swarm. To add it again: docker -H unix://{socket} swarm leave"
     )]
     Removed { socket: PathBuf },
+    #[error(
+        "The Docker Engine is still in the swarm ({cause}). If it does not follow: docker -H unix://{socket} swarm leave"
+    )]
+    NotLeft { socket: PathBuf, cause: Box<Problem> },
     #[error("The Docker Engine has not finished joining a swarm: {error}")]
     Pending { error: String },
     #[error("The Docker Engine has not followed skepd yet. Check again with 'skep status'")]

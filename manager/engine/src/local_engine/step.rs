@@ -18,6 +18,7 @@ pub struct EngineInfo {
 #[serde(default, rename_all = "PascalCase")]
 pub struct EngineSwarm {
     pub local_node_state: String,
+    pub node_addr: String,
     #[serde(rename = "NodeID")]
     pub node_id: String,
     /// Whether the engine is a manager.

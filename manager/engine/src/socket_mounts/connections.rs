@@ -51,6 +51,11 @@ const PEEK_BYTES: usize = 1024;
 pub struct Polling(Arc<Mutex<Vec<Weak<Instant>>>>);
 
 impl Polling {
+    /// Whether [`drain`] still has its clone, because a connection is open.
+    pub fn has_connections(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+
     /// Whether a connection is in use and may be closed soon. A demotion now could fail half of a
     /// poll.
     pub fn is_draining(&self) -> bool {

@@ -49,6 +49,7 @@ impl Reconciliation<'_> {
             task_id: container.label(TASK_LABEL),
             service_name: container.label(SERVICE_LABEL),
             is_current,
+            has_old_connection: false,
             obstacle: obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default(),
         }
     }

@@ -168,6 +168,8 @@ impl Passes {
                 // A takeover waits for this before it demotes the engine.
                 mount.is_current = !(engine_node.control_available
                     && self.watched.get(&key).is_some_and(Polling::is_draining));
+                mount.has_old_connection = !engine_node.control_available
+                    && self.watched.get(&key).is_some_and(Polling::has_connections);
                 switched.insert(key);
             }
             mounts.push(mount);

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use super::{
-    DaemonError, State,
+    DaemonError, ListenAddr, State,
     request::{InitOptions, JoinOptions, Request, RestoreRequest},
 };
 use crate::{
@@ -176,12 +176,20 @@ impl Actor {
 
     async fn init(&mut self, options: InitOptions) -> Result<Arc<Node>, DaemonError> {
         if options.force_new_cluster {
-            let config = self.of_only_manager(options.advertise, None)?;
+            let mut config = self.of_only_manager(options.advertise, None)?;
+            if self.files.found()? {
+                self.save_listen(ListenAddr { port: None, ..options.listen })?;
+            }
+            // The saved port is the previous one, which nodes still dial.
+            if let Some(port) = options.listen.port {
+                config.listen = Some((config.listen_ip(), port).into());
+            }
             return self.force_new_cluster(&config).await;
         }
         self.check_outside()?;
         options.cluster.check()?;
         let config = self.of_only_manager(options.advertise, options.availability)?;
+        self.save_listen(options.listen)?;
         self.enter(&config, StartMode::NewCluster(options.cluster)).await
     }
 
@@ -195,7 +203,14 @@ impl Actor {
         self.check_outside()?;
         let config = self.with_overrides(options.advertise, options.availability);
         let plan = JoinPlan::new(options.remotes, &options.token)?;
+        self.save_listen(options.listen)?;
         self.enter(&config, StartMode::Join(plan)).await
+    }
+
+    /// Every start of the node reads the listen address from the state folder.
+    fn save_listen(&self, listen: ListenAddr) -> Result<(), NodeError> {
+        listen.ip.map_or(Ok(()), |ip| self.files.write_listen_ip(ip))?;
+        listen.port.map_or(Ok(()), |port| self.files.write_port(port))
     }
 
     fn with_overrides(

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     backup::schedule::ScheduleStatus,
     config::Config,
-    engine::{EngineJoinOptions, LocalEngine},
+    engine::{EngineAddresses, EngineJoinOptions, LocalEngine},
     node::{Node, NodeError},
 };
 
@@ -86,19 +86,45 @@ impl Daemon {
         {
             return Err(DaemonError::EngineInSwarm);
         }
-        self.prepare_engine(&mut options.availability, &options.data_path_addr, "")?;
+        options.listen.check(&self.config)?;
+        let for_engine = EngineJoinOptions {
+            listen_ip: options.listen.ip,
+            data_path_addr: options.data_path_addr.clone(),
+            ..EngineJoinOptions::default()
+        };
+        if options.force_new_cluster
+            && let Some(member) = self.engine_addresses().await
+        {
+            member.check(&for_engine)?;
+        }
+        self.prepare_engine(&mut options.availability, for_engine)?;
         self.ask_with_engine(|reply| Request::Init(Box::new(options), reply)).await
     }
 
     /// Joins a cluster. Continues if the future is dropped.
     pub async fn join(&self, mut options: JoinOptions) -> Result<Arc<Node>, DaemonError> {
-        self.prepare_engine(&mut options.availability, &options.data_path_addr, &options.token)?;
+        options.listen.check(&self.config)?;
+        let for_engine = EngineJoinOptions {
+            availability: options.availability.unwrap_or_default(),
+            listen_ip: options.listen.ip,
+            advertise_ip: options.advertise.as_ref().and_then(|addr| addr.host.parse().ok()),
+            data_path_addr: options.data_path_addr.clone(),
+            token: options.token.trim().to_owned().into(),
+        };
+        if matches!(self.state(), State::Inactive { .. })
+            && let Some(member) = self.engine_addresses().await
+        {
+            member.check(&for_engine)?;
+            // A takeover opens no port where the engine had none.
+            options.listen.ip = options.listen.ip.or(member.listen_ip);
+        }
+        self.prepare_engine(&mut options.availability, for_engine)?;
         self.ask_with_engine(|reply| Request::Join(Box::new(options), reply)).await
     }
 
     /// Restores a cluster from a backup. Continues if the future is dropped.
     pub async fn restore(&self, mut request: RestoreRequest) -> Result<Arc<Node>, DaemonError> {
-        self.prepare_engine(&mut request.availability, "", "")?;
+        self.prepare_engine(&mut request.availability, EngineJoinOptions::default())?;
         self.ask(|reply| Request::Restore(Box::new(request), reply)).await
     }
 
@@ -113,15 +139,10 @@ impl Daemon {
     fn prepare_engine(
         &self,
         availability: &mut Option<node_spec::Availability>,
-        data_path_addr: &str,
-        token: &str,
+        mut options: EngineJoinOptions,
     ) -> Result<(), DaemonError> {
         if let (Some(engine), State::Inactive { .. }) = (self.engine(), self.state()) {
-            let options = EngineJoinOptions {
-                availability: availability.take().unwrap_or_default(),
-                data_path_addr: data_path_addr.to_owned(),
-                token: token.trim().to_owned().into(),
-            };
+            options.availability = availability.take().unwrap_or_default();
             options.check()?;
             engine.set_options(options);
         }
@@ -135,6 +156,10 @@ impl Daemon {
         let answer = self.ask(request).await?;
         self.wait_for_engine().await;
         Ok(answer)
+    }
+
+    async fn engine_addresses(&self) -> Option<EngineAddresses> {
+        self.engine()?.addresses().await
     }
 
     async fn wait_for_engine(&self) {

@@ -7,11 +7,14 @@
 mod actor;
 mod error;
 mod handle;
+mod listen;
+mod recovery;
 mod request;
 mod service;
 mod state;
 mod status;
 
+pub use self::listen::ListenAddr;
 pub use error::DaemonError;
 pub use handle::Daemon;
 pub use request::{InitOptions, JoinOptions, RestoreRequest};

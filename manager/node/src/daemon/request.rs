@@ -6,7 +6,7 @@ use skep_ca::UnlockKey;
 use skep_proto::swarmkit::node_spec;
 use tokio::sync::oneshot;
 
-use super::DaemonError;
+use super::{DaemonError, ListenAddr};
 use crate::{
     config::Address,
     node::{NewClusterOptions, Node, RestorePlan},
@@ -23,6 +23,8 @@ pub struct InitOptions {
     pub availability: Option<node_spec::Availability>,
     /// Address or interface of the paired engine for overlay traffic.
     pub data_path_addr: String,
+    /// Where the daemon and its engine listen.
+    pub listen: ListenAddr,
     /// Settings of the new cluster.
     pub cluster: NewClusterOptions,
 }
@@ -36,6 +38,8 @@ pub struct JoinOptions {
     pub token: String,
     /// Address or interface of the paired engine for overlay traffic.
     pub data_path_addr: String,
+    /// Where the daemon and its engine listen.
+    pub listen: ListenAddr,
     /// Overrides the configured advertise address.
     pub advertise: Option<Address>,
     /// Overrides the configured availability.

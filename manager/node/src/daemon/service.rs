@@ -14,7 +14,7 @@ use skep_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Daemon, DaemonError, InitOptions, JoinOptions, State};
+use super::{Daemon, DaemonError, InitOptions, JoinOptions, ListenAddr, State, recovery};
 use crate::{
     config::{Address, advertised, manager_addr},
     node::NewClusterOptions,
@@ -96,6 +96,12 @@ impl daemon_server::Daemon for DaemonService {
 
     async fn init(&self, request: Request<InitRequest>) -> Result<Response<InitResponse>, Status> {
         let request = request.into_inner();
+        if request.force_new_cluster
+            && let State::Active(node) = self.daemon.state()
+            && let Some(cluster) = node.manager().and_then(|manager| manager.cluster())
+        {
+            recovery::check_options(&request, &cluster)?;
+        }
         let defaults = NewClusterOptions::default();
         let cluster = NewClusterOptions {
             autolock: request.autolock,
@@ -117,6 +123,7 @@ impl daemon_server::Daemon for DaemonService {
             force_new_cluster: request.force_new_cluster,
             availability: availability(&request.availability)?,
             data_path_addr: request.data_path_addr,
+            listen: ListenAddr::parse(&request.listen_addr).map_err(DaemonError::from)?,
             cluster,
         };
         let node = self.daemon.init(options).await?;
@@ -149,6 +156,7 @@ impl daemon_server::Daemon for DaemonService {
             advertise: advertise(&request.advertise_addr)?,
             availability: availability(&request.availability)?,
             data_path_addr: request.data_path_addr,
+            listen: ListenAddr::parse(&request.listen_addr).map_err(DaemonError::from)?,
         };
         let node = self.daemon.join(options).await?;
         let identity = node.identity();

@@ -73,7 +73,8 @@ impl Reporter {
     pub async fn report(&self, request: &DiagnosisReportRequest) -> DiagnosisReport {
         let raft = self.manager.as_ref().map(|manager| manager.raft.status());
         let others = self.others(raft.as_ref());
-        let (machine, connections, socket_mounts) = tokio::join!(
+        let (is_engine_manager, machine, connections, socket_mounts) = tokio::join!(
+            self.is_engine_manager(),
             self.machine(),
             connections::check(&others),
             self.engine.socket_mounts.report()
@@ -84,6 +85,7 @@ impl Reporter {
             machine: Some(machine),
             connections,
             socket_mounts,
+            is_engine_manager,
             engine_problem: self.engine.get().and_then(|own| own.problem()).unwrap_or_default(),
             log: recent::newest(request.log_bytes_max as usize),
             failures: failures::current(),
@@ -110,6 +112,11 @@ impl Reporter {
         let now = self.clock.now().duration_since(UNIX_EPOCH).unwrap_or_default();
         report.clock_micros = i64::try_from(now.as_micros()).unwrap_or(i64::MAX);
         report
+    }
+
+    async fn is_engine_manager(&self) -> bool {
+        let Some(engine) = self.engine.get() else { return false };
+        timeout(MACHINE_TIMEOUT, engine.is_manager()).await.unwrap_or(false)
     }
 
     fn others(&self, raft: Option<&GetRaftStatusResponse>) -> Vec<ManagerPeer> {

@@ -6,6 +6,8 @@ use skep_input::InvalidValue;
 use skep_proto::swarmkit::node_spec::Availability;
 use zeroize::Zeroizing;
 
+use crate::config::resolved;
+
 /// The options of `swarm init` or `swarm join` that apply to the engine.
 #[derive(Clone, Default)]
 pub struct EngineJoinOptions {
@@ -13,8 +15,41 @@ pub struct EngineJoinOptions {
     pub availability: Availability,
     /// Address or interface for the traffic of overlay networks.
     pub data_path_addr: String,
+    /// The address that the engine is to listen on.
+    pub listen_ip: Option<IpAddr>,
+    /// The address by which other nodes reach the engine.
+    pub advertise_ip: Option<IpAddr>,
     /// The token that the daemon joined with, if that made it a worker.
     pub token: Zeroizing<String>,
+}
+
+/// The addresses of an engine that is in a swarm. They are fixed until it leaves.
+#[derive(Clone, Debug, Default)]
+pub struct EngineAddresses {
+    /// `None` if it listens on all IPv4 addresses.
+    pub listen_ip: Option<IpAddr>,
+    /// The address for the traffic of overlay networks.
+    pub data_path_ip: Option<IpAddr>,
+}
+
+impl EngineAddresses {
+    /// Refuses the options that would have no effect on this engine.
+    pub fn check(&self, asked: &EngineJoinOptions) -> Result<(), InvalidValue> {
+        let data_path_ip = resolved(&asked.data_path_addr).ok().map(|addr| addr.host.parse().ok());
+        let option = if asked.listen_ip.is_some() && asked.listen_ip != self.listen_ip {
+            "--listen-addr"
+        } else if data_path_ip.is_some_and(|ip| ip != self.data_path_ip) {
+            "--data-path-addr"
+        } else if asked.availability != Availability::Active {
+            "--availability"
+        } else {
+            return Ok(());
+        };
+        Err(InvalidValue::new(format!(
+            "the Docker Engine of this machine is in a swarm already, and keeps its addresses and \
+             its availability; leave out {option}"
+        )))
+    }
 }
 
 impl EngineJoinOptions {

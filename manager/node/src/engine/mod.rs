@@ -11,7 +11,10 @@ use std::{
 use async_trait::async_trait;
 use skep_proto::skep::GetStatusResponse;
 
-pub use self::{join_options::EngineJoinOptions, socket_mounts::SocketMounts};
+pub use self::{
+    join_options::{EngineAddresses, EngineJoinOptions},
+    socket_mounts::SocketMounts,
+};
 
 /// An engine that follows the daemon into its swarm and out of it.
 #[async_trait]
@@ -19,6 +22,12 @@ pub trait LocalEngine: fmt::Debug + Send + Sync {
     /// Whether the engine was found automatically and is in a swarm. A second swarm beside it is
     /// then a mistake.
     async fn rules_out_init(&self) -> bool;
+
+    /// The addresses of the engine, if it is in a swarm and they can be read.
+    async fn addresses(&self) -> Option<EngineAddresses>;
+
+    /// Whether the engine says now that it runs a manager.
+    async fn is_manager(&self) -> bool;
 
     /// Sets how the engine joins the next swarm.
     fn set_options(&self, options: EngineJoinOptions);

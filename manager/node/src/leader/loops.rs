@@ -1,7 +1,7 @@
 //! The list of the leader's control loops.
 
 use skep_control::{prometheus, raft_timing};
-use skep_services::{dead_managers, keys, logs, roles};
+use skep_services::{dead_managers, images, keys, logs, roles};
 
 use super::{LeaderServices, ManagerContext, lifecycle::Loop};
 use crate::backup::former_members;
@@ -10,7 +10,7 @@ use crate::backup::former_members;
 /// arguments.
 #[rustfmt::skip]
 pub(super) fn all(context: &ManagerContext) -> Vec<Loop> {
-    let LeaderServices { dispatcher, logs: broker, authority, allocator, deployer, reports, .. } = &context.services;
+    let LeaderServices { dispatcher, logs: broker, authority, allocator, deployer, reports, links, .. } = &context.services;
     let store = || context.store.clone();
     let group = || context.group.clone();
     let clock = || context.clock.clone();
@@ -32,6 +32,7 @@ pub(super) fn all(context: &ManagerContext) -> Vec<Loop> {
         Loop::spawned("update-supervisor", skep_orchestrator::supervise_updates(store(), prometheus::queries(store()))),
         Loop::new("scheduled-jobs", skep_cron::run(store(), clock())),
         Loop::spawned("autoscaler", skep_usage::autoscale::run(store(), reports.clone(), prometheus::queries(store()), clock())),
+        Loop::new("image-cleanup", images::run(images::Cleaner::new(store(), group(), reports.clone(), links.clone()))),
         Loop::new("obsolete-records", skep_orchestrator::remove_obsolete_records(store())),
         Loop::new("scheduler", skep_scheduler::run(store(), clock())),
         Loop::new("constraint-enforcer", skep_scheduler::enforcer::run(store())),

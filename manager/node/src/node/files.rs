@@ -5,6 +5,8 @@
 //! <state>/lock            held while a daemon uses the folder
 //! <state>/state.json      the managers that the node knows
 //! <state>/port            the port that the manager last listened on (see port)
+//! <state>/listen-ip       the address of `--listen-addr`, if the node was given one
+//! <state>/task-images     the images that tasks have used here (see skep-engine)
 //! <state>/auto-engine     there if an engine found by `--engine auto` may join (see local_engine)
 //! <state>/joining         there while a manager asks for admission and has no log yet
 //! <state>/certificates/   root, certificate, key (see skep-ca)
@@ -18,6 +20,7 @@
 use std::{
     fs::{self, DirBuilder, File, OpenOptions, TryLockError},
     io::{self, Write as _},
+    net::IpAddr,
     os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
 };
@@ -111,7 +114,29 @@ impl NodeFiles {
 
     /// Saves the port that the manager listens on.
     pub fn write_port(&self, port: u16) -> Result<(), NodeError> {
-        let path = self.port();
+        self.write_line(self.port(), &port.to_string())
+    }
+
+    /// The address that the node was told to listen on.
+    pub fn read_listen_ip(&self) -> Option<IpAddr> {
+        read_small(&self.listen_ip()).ok()?.trim().parse().ok()
+    }
+
+    /// Saves that address.
+    pub fn write_listen_ip(&self, ip: IpAddr) -> Result<(), NodeError> {
+        self.write_line(self.listen_ip(), &ip.to_string())
+    }
+
+    fn listen_ip(&self) -> PathBuf {
+        self.state.join("listen-ip")
+    }
+
+    /// The record of the images that tasks have used. It stays when the node leaves.
+    pub fn task_images(&self) -> PathBuf {
+        self.state.join("task-images")
+    }
+
+    fn write_line(&self, path: PathBuf, line: &str) -> Result<(), NodeError> {
         let write = || {
             let mut file = OpenOptions::new()
                 .create(true)
@@ -119,7 +144,7 @@ impl NodeFiles {
                 .write(true)
                 .mode(0o600)
                 .open(&path)?;
-            file.write_all(format!("{port}\n").as_bytes())?;
+            file.write_all(format!("{line}\n").as_bytes())?;
             file.sync_all()?;
             File::open(&self.state)?.sync_all()
         };
@@ -130,13 +155,12 @@ impl NodeFiles {
         self.state.join("port")
     }
 
-    /// Records that the node was created by a version that has `--engine auto`. The record outlives
-    /// the node, because the engine leaves the swarm after it.
+    /// Records that the node was created by a version that has `--engine auto`.
     pub fn allow_auto_engine(&self) -> Result<(), NodeError> {
         self.create_marker(&self.state.join(AUTO_ENGINE))
     }
 
-    /// Whether an engine that `--engine auto` found may join and leave with the node.
+    /// Whether an engine that `--engine auto` found may join with the node.
     pub fn allows_auto_engine(&self) -> bool {
         self.state.join(AUTO_ENGINE).exists()
     }
@@ -234,6 +258,7 @@ impl NodeFiles {
         self.delete_raft()?;
         self.end_join()?;
         remove(&self.port(), fs::remove_file(self.port()))?;
+        remove(&self.listen_ip(), fs::remove_file(self.listen_ip()))?;
         // The certificate goes last, because it marks the node as existing.
         let certificates = self.state.join("certificates");
         remove(&self.remotes(), fs::remove_file(self.remotes()))?;

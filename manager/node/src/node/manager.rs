@@ -7,6 +7,7 @@
 //!   control socket ────────── gateway ─┘      └──── raft ───┘
 //! ```
 
+mod default_port;
 mod join;
 mod open;
 mod wire;

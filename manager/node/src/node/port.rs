@@ -2,11 +2,14 @@
 //!
 //! Other nodes remember a manager's port, so it only changes when `--listen` says so.
 
-use std::{io, net::SocketAddr};
+use std::{io, net::SocketAddr, time::Duration};
 
 use skep_ca::SecurityConfig;
 use skep_proto::swarmkit::RaftMember;
-use tokio::net::UdpSocket;
+use tokio::{
+    net::UdpSocket,
+    time::{Instant, sleep},
+};
 use tracing::{info, warn};
 
 use super::{NodeError, NodeFiles, remote::Remote};
@@ -14,6 +17,9 @@ use crate::config::{Address, Config, MANAGER_PORT, host_and_port};
 
 /// The port of a manager that joins while the Docker Engine of its machine is still a manager.
 pub const FALLBACK_PORT: u16 = 2378;
+/// How long a start waits for the machine to have the saved listen address.
+const INTERFACE_TIMEOUT: Duration = Duration::from_secs(120);
+const INTERFACE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Binds the listener of a manager, and saves its port.
 pub struct PortBinder<'a> {
@@ -25,7 +31,7 @@ pub struct PortBinder<'a> {
 impl PortBinder<'_> {
     /// Binds the port of the first manager of a new swarm.
     pub async fn for_init(&self) -> Result<Remote, NodeError> {
-        self.bind(MANAGER_PORT, None).await
+        self.bind(self.files.read_port().unwrap_or(MANAGER_PORT), None).await
     }
 
     /// For a manager that joins the raft group, and tells the others its address.
@@ -34,12 +40,13 @@ impl PortBinder<'_> {
         // Any other advertised port would lead to the program that has the default port.
         let may_fall_back = advertised.is_none_or(|port| port == FALLBACK_PORT);
         let port = self.files.read_port().unwrap_or(MANAGER_PORT);
-        self.bind(port, may_fall_back.then_some(FALLBACK_PORT)).await
+        self.bind(port, (may_fall_back && port == MANAGER_PORT).then_some(FALLBACK_PORT)).await
     }
 
     /// For a member of the raft group, which the others reach at `known`. Also returns whether the
     /// port has changed.
     pub async fn for_restart(&self, known: Option<&Address>) -> Result<(Remote, bool), NodeError> {
+        self.wait_for_saved_ip().await;
         let previous = match (self.files.read_port(), known) {
             (None, Some(known)) => listen_port_of(known).await,
             (saved, _) => saved,
@@ -67,11 +74,21 @@ impl PortBinder<'_> {
         Ok((remote, true))
     }
 
+    /// At boot, the interface of a VPN may get its address after the daemon has started.
+    async fn wait_for_saved_ip(&self) {
+        let saved = self.files.read_listen_ip().filter(|_| self.config.listen.is_none());
+        let Some(ip) = saved else { return };
+        let deadline = Instant::now() + INTERFACE_TIMEOUT;
+        while UdpSocket::bind((ip, 0)).await.is_err() && Instant::now() < deadline {
+            sleep(INTERFACE_CHECK_INTERVAL).await;
+        }
+    }
+
     /// Binds the address of `--listen`. Without one, binds `port`, or `fallback` if that is in use.
     async fn bind(&self, port: u16, fallback: Option<u16>) -> Result<Remote, NodeError> {
         let (mut addr, fallback) = match self.config.listen {
             Some(addr) => (addr, None),
-            None => (SocketAddr::new(self.config.listen_or_default().ip(), port), fallback),
+            None => (SocketAddr::new(self.config.listen_ip(), port), fallback),
         };
         let mut bound = Remote::bind(addr, self.security).await;
         if let (Err(error), Some(fallback)) = (&bound, fallback)
@@ -81,10 +98,11 @@ impl PortBinder<'_> {
             addr.set_port(fallback);
             bound = Remote::bind(addr, self.security).await;
         }
-        let remote = bound.map_err(|error| NodeError::Listen {
+        let mut remote = bound.map_err(|error| NodeError::Listen {
             addr: addr.to_string(),
             reason: format!("{error}; choose another --listen address, or stop what uses this one"),
         })?;
+        remote.is_fallback = self.config.listen.is_none() && remote.addr.port() == FALLBACK_PORT;
         // A full disk must not keep a manager from starting.
         if self.files.read_port() != Some(remote.addr.port())
             && let Err(error) = self.files.write_port(remote.addr.port())

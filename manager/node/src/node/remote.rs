@@ -106,6 +106,8 @@ pub struct Remote {
     previous: Option<RemoteListener>,
     /// The listen address.
     pub addr: SocketAddr,
+    /// Whether the manager has this port because its engine had the default one.
+    pub is_fallback: bool,
 }
 
 impl Remote {
@@ -113,7 +115,7 @@ impl Remote {
     pub async fn bind(addr: SocketAddr, security: &SecurityConfig) -> io::Result<Remote> {
         let listener = RemoteListener::bind(addr, Arc::new(security.clone())).await?;
         let addr = listener.local_addr()?;
-        Ok(Remote { listener, previous: None, addr })
+        Ok(Remote { listener, previous: None, addr, is_fallback: false })
     }
 
     /// Also listens on the port that other nodes still know.

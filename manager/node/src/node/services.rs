@@ -14,8 +14,8 @@ use skep_proto::{
         audit_server::AuditServer, authentication_server::AuthenticationServer,
         backups_server::BackupsServer, containers_server::ContainersServer,
         deployments_server::DeploymentsServer, diagnosis_server::DiagnosisServer,
-        former_members_server::FormerMembersServer, lists_server::ListsServer,
-        moves_server::MovesServer, networks_server::NetworksServer,
+        former_members_server::FormerMembersServer, images_server::ImagesServer,
+        lists_server::ListsServer, moves_server::MovesServer, networks_server::NetworksServer,
         node_links_server::NodeLinksServer, pairing_server::PairingServer,
         raft_admin_server::RaftAdminServer, scheduling_server::SchedulingServer,
         sessions_server::SessionsServer, stats_server::StatsServer,
@@ -29,9 +29,9 @@ use skep_proto::{
     },
 };
 use skep_services::{
-    containers::ContainersService, deployments::DeploymentsService, moves::MovesService,
-    networks::NetworksService, pairing::PairingService, scheduling::SchedulingService,
-    usage::StatsService, workloads::WorkloadsService,
+    containers::ContainersService, deployments::DeploymentsService, images::Cleaner,
+    moves::MovesService, networks::NetworksService, pairing::PairingService,
+    scheduling::SchedulingService, usage::StatsService, workloads::WorkloadsService,
 };
 use tonic::{body::Body, server::NamedService, service::Routes};
 use tower::Service;
@@ -74,6 +74,7 @@ impl ManagerServices<'_> {
             ContainersService { store: store(), group: group(), links: leader.links.clone() };
         let (reports, history) = (leader.reports.clone(), self.history.clone());
         let stats = StatsService { store: store(), reports, history };
+        let images = Cleaner::new(store(), group(), leader.reports.clone(), leader.links.clone());
         let networks = NetworksService::new(store(), group(), leader.allocator.clone());
         Offered { listener, routes: Routes::default() }
             .with(AuditServer::new(AuditService(self.access.clone())))
@@ -87,6 +88,7 @@ impl ManagerServices<'_> {
             .with(DispatcherServer::new(leader.dispatcher.clone()))
             .with(FormerMembersServer::from_arc(self.former_members.clone()))
             .with(health.service())
+            .with(ImagesServer::new(images))
             .with(ListsServer::new(control(self.context)))
             .with(LogBrokerServer::new(leader.logs.clone()))
             .with(LogsServer::new(leader.logs.clone()))

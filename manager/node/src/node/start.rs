@@ -367,7 +367,7 @@ impl NodeStarter<'_> {
 
     /// The advertised host; `None` if it is configured.
     async fn advertise_ip(&self, towards: Option<&str>) -> Result<Option<String>, NodeError> {
-        let listen = self.config.listen_or_default().ip();
+        let listen = self.config.listen_ip();
         if self.config.advertise.is_some() {
             return Ok(None);
         }

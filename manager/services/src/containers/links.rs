@@ -16,8 +16,7 @@ use futures::{
 use parking_lot::Mutex;
 use skep_api::Caller;
 use skep_proto::skep::{
-    ContainerCall, ContainerFrame, NodeCommand, NodeReport, container_frame::Kind,
-    node_links_server::NodeLinks,
+    ContainerFrame, NodeCommand, NodeReport, container_frame::Kind, node_links_server::NodeLinks,
 };
 use skep_usage::Reports;
 use tokio::{
@@ -112,8 +111,7 @@ impl Links {
     pub(super) async fn call(
         &self,
         node_id: &str,
-        container_id: &str,
-        call: ContainerCall,
+        command: NodeCommand,
         input: Frames,
     ) -> Result<OpenCall, CallError> {
         let commands = self.0.links.lock().get(node_id).ok_or(CallError::NoLink)?.commands.clone();
@@ -135,11 +133,7 @@ impl Links {
             command: Some(end),
             _input: ended.drop_guard(),
         };
-        start.send(NodeCommand {
-            call_id,
-            call: Some(call),
-            container_id: container_id.to_owned(),
-        });
+        start.send(NodeCommand { call_id, ..command });
         tokio::select! {
             answer = timeout(ANSWER_TIMEOUT, answered) => Ok(OpenCall { output: answer.ok().and_then(Result::ok).ok_or(CallError::TimedOut)?, _end: end }),
             () = commands.closed() => Err(CallError::NoLink),

@@ -11,6 +11,7 @@
 //! sends a command over the link, and the node opens a stream for its frames. `skep-engine` has
 //! that side. Neither the leader nor another manager takes part.
 
+mod image_calls;
 mod links;
 mod service;
 

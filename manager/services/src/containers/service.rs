@@ -10,7 +10,7 @@ use skep_objects::{
 use skep_proto::{
     containers::Method,
     skep::{
-        ContainerFrame, ListContainersRequest, ListContainersResponse, TaskContainer,
+        ContainerFrame, ListContainersRequest, ListContainersResponse, NodeCommand, TaskContainer,
         container_frame::Kind, containers_server::Containers, list_containers_request::Subject,
     },
     swarmkit::{Node, Task},
@@ -50,20 +50,22 @@ impl ContainersService {
         let (container_id, node) = self.locate(&call.task_id)?;
         let host = names::hostname(&node).to_owned();
         let input = frames.take_while(|frame| ready(frame.is_ok())).boxed();
-        let open = self.links.call(reporter(&node), &container_id, call, input).await.map_err(
-            |error| match error {
-                CallError::NoLink => Status::failed_precondition(format!(
-                    "node {host} cannot be reached: {}",
-                    skep_usage::why_unlinked(&node)
-                )),
-                CallError::TooMany => Status::resource_exhausted(format!(
-                    "node {host} has too many open calls; end some"
-                )),
-                CallError::TimedOut => Status::unavailable(format!(
-                    "skepd on node {host} does not answer; check the node and its network"
-                )),
-            },
-        )?;
+        let command = NodeCommand { call: Some(call), container_id, ..Default::default() };
+        let open =
+            self.links.call(reporter(&node), command, input).await.map_err(
+                |error| match error {
+                    CallError::NoLink => Status::failed_precondition(format!(
+                        "node {host} cannot be reached: {}",
+                        skep_usage::why_unlinked(&node)
+                    )),
+                    CallError::TooMany => Status::resource_exhausted(format!(
+                        "node {host} has too many open calls; end some"
+                    )),
+                    CallError::TimedOut => Status::unavailable(format!(
+                        "skepd on node {host} does not answer; check the node and its network"
+                    )),
+                },
+            )?;
         Ok(Response::new(output(open, host)))
     }
 

@@ -24,4 +24,10 @@ async fn the_engine_joins_a_new_node_but_not_an_upgraded_one() {
 
     machine.skep(&["swarm", "leave", "--force"]).unwrap();
     machine.init();
+
+    // A paired engine leaves with an upgraded node too.
+    fs::remove_file(machine.host().lib_dir().join("skep/auto-engine")).unwrap();
+    machine.skep(&["swarm", "leave", "--force"]).unwrap();
+    let state = machine.engine_docker(&["info", "--format", "{{.Swarm.LocalNodeState}}"]);
+    assert_eq!(state.unwrap(), "inactive");
 }

@@ -141,6 +141,9 @@ fn dockers_client(machine: &Machine, container: &str) {
         "one"
     );
     assert_eq!(machine.sh(&format!("docker logs {container}")), "started");
+    let unread_input = format!("docker exec -i {container} head -1 < <(seq 300000)");
+    assert_eq!(machine.sh(&unread_input), "1");
+    assert_eq!(machine.sh("skep stats --format '{{.Name}}' shop_web.2 2>/dev/null"), "shop_web.2");
     let name = machine.sh(&format!("docker inspect --format '{{{{.Name}}}}' {container}"));
     assert_eq!(
         machine.sh(&format!(

@@ -1,11 +1,14 @@
 //! Machines as users have them: a Docker Engine and a paired `skepd`, both with their default
 //! paths.
 
+mod addresses;
 mod auto_engine;
 mod canary;
+mod copies;
 mod curl;
 mod debugging;
 mod draining;
+mod images;
 mod machine;
 mod new_swarm;
 mod pairs;
@@ -15,5 +18,6 @@ mod shop_takeover;
 mod sockets;
 mod stale_vxlan;
 mod sticky;
+mod transfers;
 mod usage;
 mod users;

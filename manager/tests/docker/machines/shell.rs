@@ -9,7 +9,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::task::block_in_place;
 
-use super::machine::{Machine, SKEP_SOCKET, eventually};
+use super::machine::{IMAGE, Machine, SKEP_SOCKET, eventually};
 use crate::docker::services::command::program;
 
 impl Machine {
@@ -20,6 +20,16 @@ impl Machine {
         command.args(["-o", "pipefail", "-c", &format!("cd /var/lib; exec 2>&1; {line}")]);
         command.env("PATH", path).env("DOCKER_HOST", format!("unix://{SKEP_SOCKET}"));
         command
+    }
+
+    /// Starts a service `box` that only waits, and returns the ID of its container.
+    pub fn start_box(&self) -> String {
+        self.sh(&format!(
+            "skep service create --detach --no-resolve-image --name box --stop-signal KILL {IMAGE} \
+             sh -c 'echo started; exec sleep 9999'"
+        ));
+        self.sh_until("skep exec box echo reached", "reached");
+        self.sh("docker ps --quiet --filter name=box")
     }
 
     /// The exit code of a line, and all that it prints.

@@ -64,7 +64,8 @@ async fn containers_keep_their_answers_through_takeover_restart_and_undo() {
     };
     eventually("the check to name obstacles", || names_obstacles(&["takeover", "check"]));
 
-    machine.skep(&["takeover", "run", "--yes", "--allow-socket-loss"]).unwrap();
+    let printed = machine.skep(&["takeover", "run", "--yes", "--allow-socket-loss"]).unwrap();
+    assert!(printed.contains("docker restart stream"), "{printed}");
     wait_for_output("503", || curl::status(machine, "user", "/nodes"));
     wait_for_polls(machine);
     run(machine, "late", &[&socket], SLEEP);

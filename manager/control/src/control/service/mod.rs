@@ -3,6 +3,7 @@
 
 mod defaults;
 mod jobs;
+mod nameservers;
 mod ports;
 mod prospective;
 mod references;
@@ -119,6 +120,7 @@ pub fn new_service(
     spec: &ServiceSpec,
     now: Timestamp,
 ) -> Result<Service, ControlError> {
+    nameservers::check_new(None, spec)?;
     let mut spec = spec.clone();
     skep_objects::autoscale::keep_replicas(&mut spec, None);
     let mut service = Service {

@@ -100,6 +100,7 @@ pub fn next_service(
     }
     let canary = match change {
         SpecChange::Update => {
+            super::nameservers::check_new(Some(&current), spec)?;
             check_keeps_a_node(tables, old, &service)?;
             canary::begin(tables, old, &mut service, version, now)?
         }

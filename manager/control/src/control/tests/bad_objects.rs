@@ -53,7 +53,7 @@ async fn secrets() {
         (Some(data(3 << 20)), (Bad, size)),
         (
             Some(SecretSpec { driver: driver("vault"), ..spec() }),
-            (Bad, "secret: a secret of a driver must not carry data; leave one of them out"),
+            (Bad, "secret drivers are not supported; create the secret with its data"),
         ),
         (
             Some(SecretSpec { driver: driver(""), ..spec() }),

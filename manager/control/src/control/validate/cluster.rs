@@ -6,6 +6,7 @@ use skep_objects::{
     cluster::{
         NAME, PROMETHEUS_URL_LABEL, STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL, dead_manager_after,
     },
+    image_cleanup::{self, ImageCleanup},
     labels::boolean,
     quote::shown,
 };
@@ -43,6 +44,10 @@ pub fn cluster_spec(spec: &Option<ClusterSpec>) -> Checked<&ClusterSpec> {
     }
     if let Err(why) = dead_manager_after(spec) {
         return refuse(format!("label {DEAD_AFTER_LABEL}: {why}"));
+    }
+    let cleanup = labels.and_then(|labels| labels.get(image_cleanup::LABEL));
+    if let Some(Err(why)) = cleanup.map(|text| text.parse::<ImageCleanup>()) {
+        return refuse(format!("label {}: {why}", image_cleanup::LABEL));
     }
     for label in [STICKY_DEFAULT_LABEL, SWARM_CRONJOB_LABEL] {
         if let Some(Err(why)) =

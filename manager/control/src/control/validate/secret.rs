@@ -14,18 +14,16 @@ const SECRET_BYTES: usize = 500 * 1024;
 /// Configs are smaller than this.
 const CONFIG_BYTES: usize = 1000 * 1024;
 
-/// The spec of a secret that is to be created: data, or a driver that fetches it.
+/// The spec of a secret that is to be created.
 pub fn secret_spec(spec: &Option<SecretSpec>) -> Checked<&SecretSpec> {
     let spec = required(spec, "the secret's spec")?;
     file_name(&spec.annotations, "secret")?;
     driver(spec.driver.as_ref(), "secret")?;
     driver(spec.templating.as_ref(), "templating of a secret")?;
-    match &spec.driver {
-        Some(_) => ensure(spec.data.is_empty(), || {
-            "secret: a secret of a driver must not carry data; leave one of them out".into()
-        })?,
-        None => size(spec.data.len(), SECRET_BYTES, "secret")?,
-    }
+    ensure(spec.driver.is_none(), || {
+        "secret drivers are not supported; create the secret with its data".into()
+    })?;
+    size(spec.data.len(), SECRET_BYTES, "secret")?;
     expandable_payload(&spec.data, spec.templating.as_ref(), "secret")?;
     Ok(spec)
 }
@@ -79,17 +77,16 @@ mod tests {
         for (len, driver, expected) in [
             (1, None, "ok"),
             (511_999, None, "ok"),
-            (0, driver("vault"), "ok"),
+            (
+                0,
+                driver("vault"),
+                "secret drivers are not supported; create the secret with its data",
+            ),
             (0, None, "secret data must be larger than 0 and less than 512000 bytes, this has 0"),
             (
                 512_000,
                 None,
                 "secret data must be larger than 0 and less than 512000 bytes, this has 512000",
-            ),
-            (
-                1,
-                driver("vault"),
-                "secret: a secret of a driver must not carry data; leave one of them out",
             ),
             (
                 0,

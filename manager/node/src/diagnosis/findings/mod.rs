@@ -62,6 +62,7 @@ const CHECKS: &[Check] = &[
     nodes::nodes,
     node_disks::disks,
     pairs::engines,
+    pairs::demoted_engines,
     pairs::daemons,
     pairs::placed_as_workers,
     pairs::mixed_managers,

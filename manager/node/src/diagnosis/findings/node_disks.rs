@@ -1,7 +1,7 @@
 //! The disks of the engines: images, volumes and logs.
 
 use skep_diagnosis::{Finding, Severity, finding::command};
-use skep_objects::names;
+use skep_objects::{image_cleanup::ImageCleanup, names};
 use skep_proto::{skep::DiskSpace, swarmkit::Node};
 
 use super::Facts;
@@ -14,26 +14,35 @@ const LIMITS: [(Severity, u64, u64); 2] =
 pub fn disks(facts: &Facts<'_>) -> Vec<Finding> {
     let Some((tables, samples)) = facts.tables.zip(facts.samples) else { return Vec::new() };
     let nodes = tables.all::<Node>().filter(|node| !skep_objects::node::is_paired_daemon(node));
-    nodes.filter_map(|node| finding(node, samples.of_node(node)?.disk.as_ref()?)).collect()
+    let cleanup = ImageCleanup::of(tables);
+    let worst = nodes.filter_map(|node| {
+        let report = samples.of_node(node)?;
+        let disks = report.disk.iter().chain(&report.image_disk);
+        disks.filter_map(|disk| finding(node, disk, cleanup)).min_by_key(|found| found.severity)
+    });
+    worst.collect()
 }
 
-fn finding(node: &Node, disk: &DiskSpace) -> Option<Finding> {
+fn finding(node: &Node, disk: &DiskSpace, cleanup: ImageCleanup) -> Option<Finding> {
     let free_percent = disk.free_bytes.saturating_mul(100).checked_div(disk.total_bytes)?;
-    let (severity, ..) = LIMITS
-        .into_iter()
-        .find(|(_, percent, bytes)| free_percent < *percent && disk.free_bytes < *bytes)?;
-    let what = format!(
-        "{}: only {} MiB ({free_percent}%) are free for Docker in {}",
-        names::hostname(node),
-        disk.free_bytes >> 20,
-        disk.path
-    );
-    let advice = "Images cannot be pulled, and volumes not written, on a full disk. On that node, see what takes the space:";
-    Some(
-        Finding::new("node-disk", severity, what, advice)
-            .commands([command(["docker", "system", "df"])])
-            .objects([&node.id]),
-    )
+    let inode_percent = disk.free_inodes.saturating_mul(100).checked_div(disk.total_inodes);
+    let (severity, free) = LIMITS.into_iter().find_map(|(severity, percent, bytes)| {
+        if free_percent < percent && disk.free_bytes < bytes {
+            return Some((severity, format!("{} MiB ({free_percent}%)", disk.free_bytes >> 20)));
+        }
+        let inode_percent = inode_percent.filter(|free| *free < percent)?;
+        Some((severity, format!("{} inodes ({inode_percent}%)", disk.free_inodes)))
+    })?;
+    let name = names::hostname(node);
+    let what = format!("{name}: only {free} are free for Docker in {}", disk.path);
+    let advice = "Images cannot be pulled, and volumes not written, on a full disk. Remove the \
+                  images of old tasks, and see on that node what else takes the space:";
+    let mut commands = vec![command(["skep", "node", "prune", &node.id])];
+    if cleanup == ImageCleanup::Off {
+        commands.push(command(["skep", "swarm", "update", "--image-cleanup", "on"]));
+    }
+    commands.push(command(["docker", "system", "df"]));
+    Some(Finding::new("node-disk", severity, what, advice).commands(commands).objects([&node.id]))
 }
 
 #[cfg(test)]
@@ -47,8 +56,9 @@ mod tests {
                 total_bytes: total_gib << 30,
                 free_bytes: free_mib << 20,
                 path: "/var/lib/docker".into(),
+                ..Default::default()
             };
-            finding(&Node::default(), &disk).map(|finding| finding.severity)
+            finding(&Node::default(), &disk, ImageCleanup::Off).map(|finding| finding.severity)
         };
         assert_eq!(severity(40, 500), Some(Severity::Problem));
         assert_eq!(severity(40, 3_000), Some(Severity::Warning));

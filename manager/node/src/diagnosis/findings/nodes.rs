@@ -12,7 +12,7 @@ use skep_proto::{
     swarmkit::{Node, node_spec::Availability, node_status::State},
 };
 
-use super::Facts;
+use super::{Facts, pairs::has_stopped_engine};
 
 /// All nodes that are not ready. Managers that do not answer are findings of their own.
 pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
@@ -37,20 +37,23 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
                 .objects(held.iter().map(|node| &node.id)),
         );
     }
+    let (stopped, down): (Vec<&Node>, Vec<&Node>) =
+        down.into_iter().partition(|node| has_stopped_engine(facts, node));
+    if !stopped.is_empty() {
+        let what = format!("skepd runs, but the Docker Engine is stopped on {}", shown(&stopped));
+        let advice = "Start it there. If it runs and does not answer, see 'journalctl -u docker':";
+        found.push(
+            Finding::new("engine-stopped", severity(&stopped), what, advice)
+                .commands([command(["systemctl", "start", "docker"])])
+                .objects(stopped.iter().map(|node| &node.id)),
+        );
+    }
     if !down.is_empty() {
         let what = format!("{} not ready: {}", are(down.len()), shown(&down));
         let advice = "Start them. If they are gone for good, remove them:";
         let remove = down.iter().map(|node| command(["skep", "node", "rm", &node.id]));
-        // A drained node is down for maintenance, and one that is unknown is probably about to
-        // register.
-        let is_expected = |node: &&Node| {
-            node.spec.as_ref().is_some_and(|spec| spec.availability() == Availability::Drain)
-                || node.status.as_ref().is_none_or(|status| status.state() == State::Unknown)
-        };
-        let severity =
-            if down.iter().all(is_expected) { Severity::Warning } else { Severity::Problem };
         found.push(
-            Finding::new("node-down", severity, what, advice)
+            Finding::new("node-down", severity(&down), what, advice)
                 .commands(remove)
                 .objects(down.iter().map(|node| &node.id)),
         );
@@ -60,6 +63,15 @@ pub fn nodes(facts: &Facts<'_>) -> Vec<Finding> {
         found.push(Finding::fine("nodes", what));
     }
     found
+}
+
+/// A drained node is down for maintenance, and one that is unknown is probably about to register.
+fn severity(down: &[&Node]) -> Severity {
+    let is_expected = |node: &&Node| {
+        node.spec.as_ref().is_some_and(|spec| spec.availability() == Availability::Drain)
+            || node.status.as_ref().is_none_or(|status| status.state() == State::Unknown)
+    };
+    if down.iter().all(is_expected) { Severity::Warning } else { Severity::Problem }
 }
 
 fn are(count: usize) -> String {

@@ -26,6 +26,31 @@ pub fn engines(facts: &Facts<'_>) -> Vec<Finding> {
     findings.collect()
 }
 
+/// Whether the machine runs and its engine does not: the daemon reports that it cannot reach it.
+pub(super) fn has_stopped_engine(facts: &Facts<'_>, node: &Node) -> bool {
+    let report = facts.samples.and_then(|samples| samples.of_node(node));
+    !is_ready(node) && report.is_some_and(|report| !report.problem.is_empty())
+}
+
+/// Engines that were demoted and still run their manager. They get no tasks in that state.
+pub fn demoted_engines(facts: &Facts<'_>) -> Vec<Finding> {
+    let managing = facts.reports().filter(|(_, report)| report.is_engine_manager);
+    let findings = managing.filter_map(|(manager, _)| {
+        let tables = facts.tables?;
+        let engine_id = partner_id(tables.get_text::<Node>(&manager.node_id)?)?;
+        tables.get_text::<Node>(engine_id).filter(|engine| engine.role() == NodeRole::Worker)?;
+        let what =
+            format!("the Docker Engine on {} has not stopped its manager yet", name(manager));
+        let advice = "If this lasts for minutes, restart Docker there. Its containers restart too:";
+        Some(
+            Finding::new("engine-still-manager", Severity::Warning, what, advice)
+                .commands([command(["systemctl", "restart", "docker"])])
+                .objects([&engine_id.to_owned()]),
+        )
+    });
+    findings.collect()
+}
+
 /// Workers whose engine runs without its daemon. They look ready, but cannot be promoted.
 pub fn daemons(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };

@@ -15,6 +15,7 @@ pub fn sockets(facts: &Facts<'_>) -> Vec<Finding> {
         let (unchecked, blocked): (Vec<_>, Vec<_>) =
             wrong.partition(|mount| mount.obstacle.is_empty());
         let machine = name(manager);
+        found.extend(rule::old_connections(machine, &report.socket_mounts));
         if unchecked.is_empty() {
             let what =
                 format!("containers on {machine} get no swarm answers from their Docker socket");

@@ -16,7 +16,7 @@ use skep_store::Store;
 use tokio::{runtime::Handle, sync::watch, task::JoinHandle, time::timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{Manager, ManagerTask, open::RunningRaft};
+use super::{Manager, ManagerTask, default_port::DefaultPort, open::RunningRaft};
 use crate::{
     access::{Access, port::UserPort},
     audit::AuditLog,
@@ -63,6 +63,7 @@ pub struct Frontend {
     services: DeferredServices,
     leader: DeferredLeader,
     listen_addr: SocketAddr,
+    has_fallback_port: bool,
     /// Closes the listener when it is dropped.
     listening: DropGuard,
     listener: JoinHandle<()>,
@@ -100,7 +101,7 @@ impl Frontend {
         // Closed only after leadership is handed over, which needs messages of the other managers.
         let closing = CancellationToken::new();
         let listening = closing.clone().drop_guard();
-        let listen_addr = remote.addr;
+        let (listen_addr, has_fallback_port) = (remote.addr, remote.is_fallback);
         let own =
             OwnManager { node_id: security.identity().node_id.to_string(), listen: listen_addr };
         let remote_gateway = Gateway::remote(gateway.clone(), services.clone()).until(stop.clone());
@@ -124,6 +125,7 @@ impl Frontend {
             services,
             leader,
             listen_addr,
+            has_fallback_port,
             listening,
             listener,
             raft_runtime,
@@ -155,6 +157,17 @@ impl Frontend {
         );
         tokio::spawn(stop.clone().run_until_cancelled_owned(gossip));
 
+        if self.has_fallback_port {
+            let port = DefaultPort {
+                ip: self.listen_addr.ip(),
+                security: security.clone(),
+                store: store.clone(),
+                group: group.clone(),
+                relay: self.relay.clone(),
+                users: self.user_port.clone(),
+            };
+            tokio::spawn(stop.clone().run_until_cancelled_owned(port.run()));
+        }
         let admin = RaftAdminService::new(raft.clone(), store.clone(), pool.clone());
         let services = LeaderServices::new(&store, &group, &security, &clock, &random, &stop);
         let history = skep_usage::History::default();

@@ -4,6 +4,7 @@ mod autoscaling;
 mod canaries;
 mod cron;
 mod draining;
+mod images;
 mod preparing;
 mod revisions;
 mod sticky;

@@ -1,0 +1,63 @@
+//! The folders in which the engine keeps its data, and their free space.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use serde_json::Value;
+use skep_docker::server::{
+    engine::{Engine, get},
+    error::ApiError,
+};
+use skep_proto::skep::DiskSpace;
+use tokio::{net::UnixStream, task::spawn_blocking};
+
+/// Engines before version 27 do not say which containerd they use.
+const CONTAINERD_SOCKET: &str = "/run/containerd/containerd.sock";
+/// Below the root folder of containerd, which keeps it open.
+const CONTAINERD_DATABASE: &str = "io.containerd.metadata.v1.bolt/meta.db";
+
+#[derive(Clone)]
+pub struct Folders {
+    /// Has the volumes and the logs.
+    pub data: PathBuf,
+    /// Has the images, and the files that containers write.
+    pub images: PathBuf,
+    /// Whether the engine uses the containerd image store.
+    pub is_containerd: bool,
+}
+
+impl Folders {
+    pub async fn of(engine: &Engine) -> Result<Folders, ApiError> {
+        let info = engine.ask(get("/info")).await?;
+        let data = PathBuf::from(info["DockerRootDir"].as_str().unwrap_or_default());
+        let mut status = info["DriverStatus"].as_array().into_iter().flatten();
+        let is_containerd = status.any(|row| row[1] == "io.containerd.snapshotter.v1");
+        let images = if is_containerd { containerd_root(&info).await } else { None };
+        Ok(Folders { images: images.unwrap_or_else(|| data.clone()), data, is_containerd })
+    }
+}
+
+/// The engine names only the socket of its containerd.
+async fn containerd_root(info: &Value) -> Option<PathBuf> {
+    let socket = info["Containerd"]["Address"].as_str().unwrap_or(CONTAINERD_SOCKET);
+    let pid = UnixStream::connect(socket).await.ok()?.peer_cred().ok()?.pid()?;
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten();
+    let mut files = descriptors.filter_map(|descriptor| descriptor.path().read_link().ok());
+    let database = files.find(|file| file.ends_with(CONTAINERD_DATABASE))?;
+    database.ancestors().nth(2).map(Path::to_owned)
+}
+
+/// `None` if the daemon does not see the folder, as in a container.
+pub async fn space(folder: &Path) -> Option<DiskSpace> {
+    let path = folder.to_owned();
+    let stat = spawn_blocking(move || rustix::fs::statvfs(path)).await.ok()?.ok()?;
+    Some(DiskSpace {
+        path: folder.display().to_string(),
+        total_bytes: stat.f_blocks.saturating_mul(stat.f_frsize),
+        free_bytes: stat.f_bavail.saturating_mul(stat.f_frsize),
+        total_inodes: stat.f_files,
+        free_inodes: stat.f_favail,
+    })
+}

@@ -1,0 +1,159 @@
+//! Which images tasks have used on this node, and so which may be removed. Pure.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use serde::{Deserialize, Serialize};
+use skep_docker::shapes::image::ImageReference;
+use skep_proto::skep::NodeImage;
+
+use crate::socket_mounts::TASK_LABEL;
+
+/// A container, as the engine lists it.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Container {
+    #[serde(rename = "ImageID")]
+    pub image_id: String,
+    created: i64,
+    labels: Option<HashMap<String, String>>,
+}
+
+/// An image, as the engine lists or inspects it.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Image {
+    pub id: String,
+    repo_tags: Option<Vec<String>>,
+    repo_digests: Option<Vec<String>>,
+    size: i64,
+}
+
+/// By the ID of the image.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Record(BTreeMap<String, Entry>);
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct Entry {
+    /// When the last task with it was created, in seconds since 1970.
+    used_at: Option<i64>,
+    /// Whether the engine was seen to pull or push it.
+    is_in_registry: bool,
+}
+
+impl Image {
+    /// The names by which a task or a person can ask for it. Tags come first.
+    pub fn references(&self) -> impl Iterator<Item = &String> {
+        let names = self.repo_tags.iter().chain(&self.repo_digests).flatten();
+        names.filter(|name| ImageReference::parse(name).is_some())
+    }
+
+    pub fn tags(&self) -> impl Iterator<Item = &String> {
+        self.references().filter(|name| !name.contains('@'))
+    }
+
+    /// Somebody who has given it a name in a second repository wants to keep it.
+    fn has_one_repository(&self) -> bool {
+        let references = self.references().filter_map(|name| ImageReference::parse(name));
+        references.map(|reference| reference.repository()).collect::<BTreeSet<_>>().len() <= 1
+    }
+}
+
+impl Record {
+    pub fn add_tasks(&mut self, containers: &[Container]) {
+        let is_task = |container: &&Container| {
+            container.labels.as_ref().is_some_and(|labels| labels.contains_key(TASK_LABEL))
+        };
+        for container in containers.iter().filter(is_task) {
+            let entry = self.0.entry(container.image_id.clone()).or_default();
+            entry.used_at = entry.used_at.max(Some(container.created));
+        }
+    }
+
+    pub fn set_in_registry(&mut self, id: String) {
+        self.0.entry(id).or_default().is_in_registry = true;
+    }
+
+    /// Forgets the images that the engine no longer has.
+    pub fn retain(&mut self, images: &[Image]) {
+        let ids: BTreeSet<&String> = images.iter().map(|image| &image.id).collect();
+        self.0.retain(|id, _| ids.contains(id));
+    }
+
+    /// The images that may be removed, in the order of their last use. The engine lists the newest
+    /// image first.
+    pub fn removable(
+        &self,
+        images: &[Image],
+        containers: &[Container],
+        is_containerd: bool,
+    ) -> Vec<NodeImage> {
+        let in_use: BTreeSet<&String> = containers.iter().map(|own| &own.image_id).collect();
+        let unused = images.iter().rev().filter(|image| !in_use.contains(&image.id));
+        let mut found: Vec<NodeImage> =
+            unused.filter_map(|image| self.candidate(image, is_containerd)).collect();
+        found.sort_by_key(|image| self.0.get(&image.id).and_then(|entry| entry.used_at));
+        found
+    }
+
+    fn candidate(&self, image: &Image, is_containerd: bool) -> Option<NodeImage> {
+        let entry = self.0.get(&image.id).cloned().unwrap_or_default();
+        let has_tag = image.tags().next().is_some();
+        let has_digest = image.references().any(|name| name.contains('@'));
+        // The containerd store shows a digest for each tag, also of an image that was built here.
+        let can_be_pulled = entry.is_in_registry || has_digest && !(is_containerd && has_tag);
+        let was_used = entry.used_at.is_some();
+        (can_be_pulled && (was_used || !has_tag) && image.has_one_repository()).then(|| NodeImage {
+            id: image.id.clone(),
+            references: image.references().cloned().collect(),
+            size_bytes: image.size.try_into().unwrap_or(0),
+            was_used,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn image(id: &str, tags: &[&str], has_digest: bool) -> Image {
+        Image {
+            id: id.into(),
+            repo_tags: Some(tags.iter().map(|tag| (*tag).into()).collect()),
+            repo_digests: has_digest.then(|| vec![format!("app@sha256:{}", "0".repeat(64))]),
+            size: 1,
+        }
+    }
+
+    fn task(image: &str, created: i64) -> Container {
+        Container {
+            image_id: image.into(),
+            created,
+            labels: Some([(TASK_LABEL.into(), String::new())].into()),
+        }
+    }
+
+    #[test]
+    fn only_images_of_tasks_that_a_registry_has_are_offered() {
+        let images = [
+            image("pinned", &["<none>:<none>"], true),
+            image("tagged", &["app:1"], true),
+            image("built", &["app:2"], false),
+            image("renamed", &["app:3", "keep:3"], true),
+            image("running", &[], true),
+            image("by-hand", &["app:4"], true),
+            image("unseen", &[], true),
+        ];
+        let mut record = Record::default();
+        record.add_tasks(&["pinned", "built", "renamed", "running"].map(|id| task(id, 1)));
+        record.add_tasks(&[task("tagged", 2)]);
+        let offered = |record: &Record, is_containerd| {
+            let found = record.removable(&images, &[task("running", 1)], is_containerd);
+            Vec::from_iter(found.into_iter().map(|image| image.id))
+        };
+        assert_eq!(offered(&record, false), ["unseen", "pinned", "tagged"]);
+        assert_eq!(offered(&record, true), ["unseen", "pinned"]);
+        record.set_in_registry("tagged".into());
+        assert_eq!(offered(&record, true), ["unseen", "pinned", "tagged"]);
+    }
+}

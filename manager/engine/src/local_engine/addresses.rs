@@ -1,0 +1,32 @@
+//! The addresses with which an engine has entered its swarm. Its API does not show them.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use serde::Deserialize;
+use skep_node::engine::EngineAddresses;
+
+use super::step::EngineInfo;
+
+/// Below the engine's data folder.
+const STATE_FILE: &str = "swarm/docker-state.json";
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct StateFile {
+    listen_addr: String,
+    data_path_addr: String,
+}
+
+/// `None` if the engine is in no swarm, or its data folder cannot be read.
+pub async fn read(engine: &EngineInfo) -> Option<EngineAddresses> {
+    if engine.swarm.is_inactive() {
+        return None;
+    }
+    let json = tokio::fs::read(engine.docker_root_dir.join(STATE_FILE)).await.ok()?;
+    let state: StateFile = serde_json::from_slice(&json).ok()?;
+    let listen_ip = state.listen_addr.parse().ok().map(|addr: SocketAddr| addr.ip());
+    Some(EngineAddresses {
+        listen_ip: listen_ip.filter(|ip| *ip != Ipv4Addr::UNSPECIFIED),
+        data_path_ip: state.data_path_addr.parse().or_else(|_| engine.swarm.node_addr.parse()).ok(),
+    })
+}

@@ -68,9 +68,10 @@ impl Images {
         let events = get(&format!("/events?since={since}&until={until}&filters={TRANSFERS}"));
         let events = self.engine.call(events, ENGINE_TIMEOUT).await?;
         for event in serde_json::Deserializer::from_slice(&events).into_iter::<Value>() {
-            let path = format!("/images/{}/json", event?["Actor"]["ID"].as_str().unwrap_or("-"));
-            if let Ok(image) = self.read::<Image>(&path).await {
-                self.record.lock().set_in_registry(image.id);
+            let event = event?;
+            let Some(name) = event["Actor"]["ID"].as_str() else { continue };
+            if let Ok(image) = self.read::<Image>(&format!("/images/{name}/json")).await {
+                self.record.lock().set_in_registry(image.id, name);
             }
         }
         let record = self.record.lock().clone();

@@ -14,6 +14,7 @@ use crate::socket_mounts::TASK_LABEL;
 pub struct Container {
     #[serde(rename = "ImageID")]
     pub image_id: String,
+    image: String,
     created: i64,
     labels: Option<HashMap<String, String>>,
 }
@@ -39,24 +40,32 @@ struct Entry {
     used_at: Option<i64>,
     /// Whether the engine was seen to pull or push it.
     is_in_registry: bool,
+    /// The tags under which that happened, or a task used it. Any other tag was given by hand.
+    tags: BTreeSet<String>,
 }
 
 impl Image {
     /// The names by which a task or a person can ask for it. Tags come first.
     pub fn references(&self) -> impl Iterator<Item = &String> {
         let names = self.repo_tags.iter().chain(&self.repo_digests).flatten();
-        names.filter(|name| ImageReference::parse(name).is_some())
+        // The containerd store can list a digest without its repository.
+        names.filter(|name| !name.starts_with("sha256:") && ImageReference::parse(name).is_some())
     }
 
     pub fn tags(&self) -> impl Iterator<Item = &String> {
         self.references().filter(|name| !name.contains('@'))
     }
 
-    /// Somebody who has given it a name in a second repository wants to keep it.
     fn has_one_repository(&self) -> bool {
         let references = self.references().filter_map(|name| ImageReference::parse(name));
         references.map(|reference| reference.repository()).collect::<BTreeSet<_>>().len() <= 1
     }
+}
+
+/// `REPOSITORY:TAG`, as the engine lists it.
+fn tag(name: &str) -> Option<String> {
+    let reference = ImageReference::parse(name)?;
+    Some(format!("{}:{}", reference.repository(), reference.tag.unwrap_or("latest")))
 }
 
 impl Record {
@@ -67,11 +76,14 @@ impl Record {
         for container in containers.iter().filter(is_task) {
             let entry = self.0.entry(container.image_id.clone()).or_default();
             entry.used_at = entry.used_at.max(Some(container.created));
+            entry.tags.extend(tag(&container.image));
         }
     }
 
-    pub fn set_in_registry(&mut self, id: String) {
-        self.0.entry(id).or_default().is_in_registry = true;
+    pub fn set_in_registry(&mut self, id: String, name: &str) {
+        let entry = self.0.entry(id).or_default();
+        entry.is_in_registry = true;
+        entry.tags.extend(tag(name));
     }
 
     /// Forgets the images that the engine no longer has.
@@ -103,7 +115,9 @@ impl Record {
         // The containerd store shows a digest for each tag, also of an image that was built here.
         let can_be_pulled = entry.is_in_registry || has_digest && !(is_containerd && has_tag);
         let was_used = entry.used_at.is_some();
-        (can_be_pulled && (was_used || !has_tag) && image.has_one_repository()).then(|| NodeImage {
+        let is_renamed =
+            !image.has_one_repository() || image.tags().any(|tag| !entry.tags.contains(tag));
+        (can_be_pulled && (was_used || !has_tag) && !is_renamed).then(|| NodeImage {
             id: image.id.clone(),
             references: image.references().cloned().collect(),
             size_bytes: image.size.try_into().unwrap_or(0),
@@ -128,6 +142,7 @@ mod tests {
     fn task(image: &str, created: i64) -> Container {
         Container {
             image_id: image.into(),
+            image: "app:1".into(),
             created,
             labels: Some([(TASK_LABEL.into(), String::new())].into()),
         }
@@ -136,10 +151,10 @@ mod tests {
     #[test]
     fn only_images_of_tasks_that_a_registry_has_are_offered() {
         let images = [
-            image("pinned", &["<none>:<none>"], true),
+            image("pinned", &["<none>:<none>", "sha256:0123"], true),
             image("tagged", &["app:1"], true),
-            image("built", &["app:2"], false),
-            image("renamed", &["app:3", "keep:3"], true),
+            image("built", &["app:1"], false),
+            image("renamed", &["app:1", "app:good"], true),
             image("running", &[], true),
             image("by-hand", &["app:4"], true),
             image("unseen", &[], true),
@@ -153,7 +168,7 @@ mod tests {
         };
         assert_eq!(offered(&record, false), ["unseen", "pinned", "tagged"]);
         assert_eq!(offered(&record, true), ["unseen", "pinned"]);
-        record.set_in_registry("tagged".into());
+        record.set_in_registry("tagged".into(), "app:1");
         assert_eq!(offered(&record, true), ["unseen", "pinned", "tagged"]);
     }
 }

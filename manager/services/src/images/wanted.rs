@@ -65,7 +65,8 @@ impl Wanted {
         // Docker's CLI appends the default tag also to a short ID.
         let id = image.trim_start_matches("sha256:").trim_end_matches(":latest");
         if id.len() >= ID_DIGITS && id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            self.names.insert(id[..ID_DIGITS].to_owned());
+            // In the containerd store, the ID of an image is its digest.
+            self.names.extend([id[..ID_DIGITS].to_owned(), format!("sha256:{id}")]);
         } else if let Some(reference) = ImageReference::parse(image) {
             let repository = reference.repository();
             self.names.insert(match reference.digest {

@@ -256,7 +256,13 @@ pub fn compare(before: &Baseline, now: &SwarmState) -> Comparison {
         if now.is_automatic(id) {
             continue;
         }
-        let changes = differences(old, new);
+        // Skep allocates networks that stock managers cannot, such as those with IPv6.
+        let is_first_allocation = id.starts_with("network ") && old["driver_state"].is_null();
+        let changes = if is_first_allocation {
+            differences(&old["spec"], &new["spec"])
+        } else {
+            differences(old, new)
+        };
         found.different.extend(
             changes.iter().map(|change| format!("{}: {}", title(id, old), shortened(change))),
         );

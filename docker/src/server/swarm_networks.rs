@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     backend::Swarm,
-    shapes::{NetworkCreate, ServiceSpec, has_ipv4, network_status_of},
+    shapes::{NetworkCreate, ServiceSpec, network_status_of},
     time_arg,
 };
 
@@ -114,10 +114,8 @@ fn check_options(asked: &NetworkCreate<'_>) -> Result<(), ApiError> {
         let text = format!("cannot downgrade network scope for {} networks", asked.driver);
         return Err(ApiError::new(StatusCode::FORBIDDEN, text));
     }
-    if asked.enable_ipv4 == Some(false)
-        && asked.ipam.clone().is_none_or(|ipam| has_ipv4(&ipam.into()))
-    {
-        let text = "IPv4 cannot be disabled in a Swarm scoped network, unless all subnets are IPv6";
+    if asked.enable_ipv4 == Some(false) {
+        let text = "IPv4 cannot be disabled in a Swarm scoped network";
         return Err(ApiError::bad_request(text));
     }
     Ok(())

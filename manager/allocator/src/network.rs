@@ -127,7 +127,11 @@ fn overlay(
     let mut configs = configs(network);
     if is_new {
         // Engines take the first address of a node for an IPv4 address.
-        configs.sort_by_key(|config| config.subnet.contains(':'));
+        let is_ipv6 = |config: &IpamConfig| config.subnet.contains(':');
+        if configs.iter().all(is_ipv6) {
+            configs.push(from_pools());
+        }
+        configs.sort_by_key(is_ipv6);
     }
     let requests = configs.iter().map(|config| request(network, config));
     let mut requests = requests.collect::<Result<Vec<SubnetRequest>, BlockReason>>()?;
@@ -180,8 +184,12 @@ fn configs(network: &Network) -> Vec<IpamConfig> {
     let configs = [network.ipam.as_ref(), of_spec].into_iter().flatten().map(|ipam| &ipam.configs);
     match configs.into_iter().find(|configs| !configs.is_empty()) {
         Some(configs) => configs.clone(),
-        None => vec![IpamConfig { family: AddressFamily::Ipv4.into(), ..Default::default() }],
+        None => vec![from_pools()],
     }
+}
+
+fn from_pools() -> IpamConfig {
+    IpamConfig { family: AddressFamily::Ipv4.into(), ..Default::default() }
 }
 
 fn request(network: &Network, config: &IpamConfig) -> Result<SubnetRequest, BlockReason> {

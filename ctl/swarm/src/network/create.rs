@@ -37,7 +37,7 @@ pub struct Create {
     /// Set an option of the IP address management driver
     #[arg(long, help_heading = "Addresses", value_name = "KEY=VALUE", value_parser = input::label)]
     ipam_opt: Vec<String>,
-    /// Enable IPv4 addresses [default: true, unless all subnets are IPv6]
+    /// Enable IPv4 addresses [default: true]
     #[arg(long, help_heading = "Addresses", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     ipv4: Option<bool>,
     /// Enable IPv6 addresses
@@ -121,7 +121,7 @@ impl Create {
         }
         if self.ipv4 == Some(false) {
             return refused(
-                "--ipv4=false: not supported; use --subnet with IPv6 subnets only".into(),
+                "--ipv4=false: not supported; engines need IPv4 on an overlay network".into(),
             );
         }
         Ok(())

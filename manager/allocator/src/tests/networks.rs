@@ -107,6 +107,9 @@ async fn networks_look_as_those_of_a_stock_manager() {
 (overlay("sized", ["fd00:3::/64", "0.0.0.0/26", "0.0.0.0/23"].map(|net| config(net, "", "")).into(), &[]),
             "overlay driver.overlay.vxlanid_list=4107,4108,4109; default; 0 10.0.5.0/26  10.0.5.1, \
              0 10.0.6.0/23  10.0.6.1, 0 fd00:3::/64  fd00:3::1".to_owned()),
+(overlay("six", vec![config("fd00:4::/64", "", "")], &[]),
+            "overlay driver.overlay.vxlanid_list=4110,4111; default; 4 10.0.8.0/24  10.0.8.1, \
+             0 fd00:4::/64  fd00:4::1".to_owned()),
 (network("mac", "macvlan", false, false), "macvlan; ; ".to_owned()),
         (network("own", "bridge", false, false), "bridge; ; ".to_owned()),
     ] {

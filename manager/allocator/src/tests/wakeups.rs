@@ -70,12 +70,12 @@ async fn a_service_takes_an_address_of_whichever_family_has_one_first() {
     let running = Running::begin().await;
     running.put(sized("both", &["fd00::/125", "10.9.0.0/30"])).await;
     for (id, expected) in [
+        ("c", "n-both 10.9.0.2/30"),
         ("a", "n-both fd00::3/125"),
         ("b", "n-both fd00::4/125"),
         ("d", "n-both fd00::5/125"),
         ("e", "n-both fd00::6/125"),
         ("f", "n-both fd00::7/125"),
-        ("c", "n-both 10.9.0.2/30"),
         ("web", ""),
     ] {
         let mut service = service(id, None);

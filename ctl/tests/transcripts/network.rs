@@ -145,7 +145,7 @@ fn unsupported_options_are_refused_with_the_reason() {
             "--scope local: the scope must be swarm; create networks of a single engine there, with \
              'docker network create'",
         ),
-        (&["--ipv4=false"], "--ipv4=false: not supported; use --subnet with IPv6 subnets only"),
+        (&["--ipv4=false"], "--ipv4=false: not supported; engines need IPv4 on an overlay network"),
         (&["--gateway", "10.9.0.1"], "--gateway 10.9.0.1: not in any --subnet"),
         (
             &["--subnet=10.9.0.0/16", "--subnet=10.9.1.0/24"],

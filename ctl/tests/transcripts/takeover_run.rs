@@ -1,18 +1,8 @@
 //! Transcripts of `skep takeover`.
 
-use std::{
-    io::{BufRead as _, BufReader, Write as _},
-    os::unix::net::UnixListener,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    thread,
-};
-
 use skep_proto::{
     pairing::{DAEMON_LABEL, ENGINE_LABEL},
-    skep::{DaemonState, GetRaftStatusResponse, RaftPeer},
+    skep::{DaemonState, DiagnosisManager, DiagnosisReport, GetRaftStatusResponse, RaftPeer},
     swarmkit::{
         ContainerStatus, NodeRole, Task, TaskState, TaskStatus, node_spec::Availability,
         task_status::RuntimeStatus,
@@ -298,42 +288,28 @@ exit 1
     );
 }
 
-/// Pairs the daemon with the engine of m2, which says that it is a manager while the result is
-/// true.
-fn pair_with_engine(daemon: &FakeDaemon) -> Arc<AtomicBool> {
-    let socket = daemon.socket().with_file_name("engine.sock");
-    let listener = UnixListener::bind(&socket).unwrap();
+/// Pairs the daemon with the engine of m2.
+fn pair_with_engine(daemon: &FakeDaemon, is_engine_manager: bool) {
     let mut world = daemon.world();
-    world.status.engine_socket = socket.to_str().unwrap().into();
     for (node, label, partner) in [(0, ENGINE_LABEL, "node2"), (1, DAEMON_LABEL, "node1")] {
         let spec = world.nodes[node].spec.as_mut().unwrap();
         spec.annotations.get_or_insert_default().labels.insert(label.into(), partner.into());
     }
-    let is_manager = Arc::new(AtomicBool::new(true));
-    let served = Arc::clone(&is_manager);
-    thread::spawn(move || {
-        for stream in listener.incoming() {
-            let mut stream = stream.unwrap();
-            BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
-            let is_manager = served.load(Ordering::SeqCst);
-            let body = serde_json::json!({"Swarm": {"ControlAvailable": is_manager}}).to_string();
-            let length = body.len();
-            write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n{body}").unwrap();
-        }
-    });
-    is_manager
+    let report = Some(DiagnosisReport { is_engine_manager, ..Default::default() });
+    world.diagnosis.managers =
+        vec![DiagnosisManager { node_id: "node1".into(), report, ..Default::default() }];
 }
 
 #[test]
 fn a_takeover_is_not_done_while_the_demoted_engine_runs_its_manager() {
     let daemon = mixed();
     takeover(&daemon, &["run", "--yes", "--managers", "1", "--until", "demote"]);
-    let is_manager = pair_with_engine(&daemon);
+    pair_with_engine(&daemon, true);
     let run = ["run", "--yes", "--accept-changes", "--wait", "1s"];
     let shown = takeover(&daemon, &run);
     assert!(shown.contains("to stop its manager") && shown.ends_with("exit 3\n"), "{shown}");
 
-    is_manager.store(false, Ordering::SeqCst);
+    pair_with_engine(&daemon, false);
     let shown = takeover(&daemon, &run[..3]);
     assert!(shown.contains("Done: all managers are Skep managers."), "{shown}");
 }

@@ -35,6 +35,7 @@ mod reply;
 mod serve;
 mod services;
 mod socket_binds;
+mod spec_checks;
 mod stack_deploy;
 mod state;
 mod stock_swarm;

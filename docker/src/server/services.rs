@@ -32,13 +32,13 @@ use super::{
     parameters::Parameters,
     pull,
     reply::Json,
-    swarm_networks,
+    spec_checks, swarm_networks,
     version::ApiVersion,
 };
 use crate::{
     backend::Swarm,
     json,
-    shapes::{Service, ServiceSpec, ServiceStatus, nameserver, words::mode},
+    shapes::{Service, ServiceSpec, ServiceStatus, words::mode},
 };
 
 const FILTERS: [&str; 5] = ["id", "name", "label", "mode", "runtime"];
@@ -238,10 +238,7 @@ async fn create_with_random_name(
 /// The spec that a client sent.
 fn read_spec(body: &[u8], version: ApiVersion) -> Result<ServiceSpec<'static>, ApiError> {
     let mut spec: ServiceSpec = json::read(body)?;
-    let dns = spec.task_template.container_spec.iter().flat_map(|container| &container.dns_config);
-    for text in dns.flat_map(|dns| dns.nameservers.iter()) {
-        nameserver::check(text).map_err(|error| ApiError::bad_request(error.to_string()))?;
-    }
+    spec_checks::check(&spec)?;
     spec.for_version(version.0);
     Ok(spec)
 }

@@ -25,12 +25,19 @@ use crate::server::Server;
 const WITHOUT_EFFECT: &[&str] = &[
     // Names are always unique in a swarm.
     ".CheckDuplicate",
+    // Only tasks have it.
+    ".TaskTemplate.NetworkAttachmentSpec.ContainerID",
+    // A mistake of the description: the field is called `Privileges`.
+    ".TaskTemplate.PluginSpec.PluginPrivilege.Description",
+    ".TaskTemplate.PluginSpec.PluginPrivilege.Name",
+    ".TaskTemplate.PluginSpec.PluginPrivilege.Value",
 ];
 
-/// The fields that versions after the description have added.
+/// The fields that the description lacks, most of them from later versions.
 const NEWER: &str = r#"{
     "EnableIPv4": false, "Scope": "local", "ConfigOnly": true, "ConfigFrom": {"Network": "x"},
     "TaskTemplate": {
+        "PluginSpec": {"Privileges": [{"Name": "x", "Description": "x", "Value": ["x"]}]},
         "Resources": {"SwapBytes": 7, "MemorySwappiness": 7},
         "ContainerSpec": {
             "OomScoreAdj": 7, "HealthCheck": {"StartInterval": 7},

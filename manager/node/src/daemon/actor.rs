@@ -176,13 +176,14 @@ impl Actor {
 
     async fn init(&mut self, options: InitOptions) -> Result<Arc<Node>, DaemonError> {
         if options.force_new_cluster {
-            let mut config = self.of_only_manager(options.advertise, None)?;
+            let config = self.of_only_manager(options.advertise, None)?;
             if self.files.found()? {
-                self.save_listen(ListenAddr { port: None, ..options.listen })?;
-            }
-            // The saved port is the previous one, which nodes still dial.
-            if let Some(port) = options.listen.port {
-                config.listen = Some((config.listen_ip(), port).into());
+                if options.listen.port.is_some_and(|port| Some(port) != self.files.read_port()) {
+                    let text = "--force-new-cluster keeps the port, which the nodes dial; change \
+                                it afterwards with --listen of skepd";
+                    return Err(DaemonError::InvalidArgument(text.to_owned()));
+                }
+                self.save_listen(options.listen)?;
             }
             return self.force_new_cluster(&config).await;
         }

@@ -86,6 +86,9 @@ impl Service<Request<Body>> for Switch {
                 None if is_diagnosis => {
                     return self.diagnosis(Some(&node)).oneshot(request).boxed();
                 }
+                None if node.identity().role == skep_ca::Role::Manager => Status::unavailable(
+                    "this manager is starting or stopping; try again, or see 'skep status'",
+                ),
                 None => NodeError::NotManager.into(),
             },
             _ if is_diagnosis => return self.diagnosis(None).oneshot(request).boxed(),

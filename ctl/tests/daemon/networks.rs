@@ -19,7 +19,10 @@ fn subnets_are_stored_without_host_bits() {
             "--subnet 10.6.0.0/24 --ip-range 10.6.0.130/25",
             r#"[{"Subnet":"10.6.0.0/24","IPRange":"10.6.0.128/25","Gateway":"10.6.0.128"}]"#,
         ),
-        ("--ipv6 --subnet fd07::9/64", r#"[{"Subnet":"fd07::/64","Gateway":"fd07::1"}]"#),
+        (
+            "--ipv6 --subnet fd07::9/64",
+            r#"[{"Subnet":"10.0.0.0/24","Gateway":"10.0.0.1"},{"Subnet":"fd07::/64","Gateway":"fd07::1"}]"#,
+        ),
     ] {
         daemon.run(&format!("skep network create {options} one"));
         // The managers fill in what was left out after the network is created.

@@ -30,7 +30,10 @@ impl Machine {
             return None;
         }
         let engines = block_in_place(|| DockerHosts::start(1)).unwrap();
-        let skepd = Skepd::start(paired(&engines.hosts()[0])).await.unwrap();
+        let mut options = paired(&engines.hosts()[0]);
+        // The clients choose the listen address.
+        options.default_addresses = true;
+        let skepd = Skepd::start(options).await.unwrap();
         Some(Machine { skepd, engines })
     }
 

@@ -13,8 +13,6 @@ use tokio::task::block_in_place;
 
 /// Timeout for what an engine does in the background: joining, and starting tasks.
 pub const ENGINE_LIMIT: Duration = Duration::from_secs(60);
-/// The manager listens on all addresses, as it does by default.
-const LISTEN: &str = "--listen=0.0.0.0:2377";
 
 pub struct Machine {
     pub skepd: Skepd,
@@ -83,7 +81,6 @@ impl Machine {
 fn paired(engine: &DockerHost) -> SkepdOptions {
     SkepdOptions::new(env!("CARGO_BIN_EXE_skepd"), engine.name())
         .on(engine.network().clone())
-        .argument(LISTEN)
         .argument("--engine")
         .argument(format!("unix://{}", engine.socket().display()))
 }

@@ -136,8 +136,8 @@ impl Actor {
                 let result = self.join(*options).await;
                 let _ = reply.send(result);
             }
-            Request::Restore(request, reply) => {
-                let result = self.restore(*request).await;
+            Request::Restore(request, listen, reply) => {
+                let result = self.restore(*request, listen).await;
                 let _ = reply.send(result);
             }
             Request::Leave { force, reply } => {
@@ -194,9 +194,14 @@ impl Actor {
         self.enter(&config, StartMode::NewCluster(options.cluster)).await
     }
 
-    async fn restore(&mut self, request: RestoreRequest) -> Result<Arc<Node>, DaemonError> {
+    async fn restore(
+        &mut self,
+        request: RestoreRequest,
+        listen: ListenAddr,
+    ) -> Result<Arc<Node>, DaemonError> {
         self.check_outside()?;
         let config = self.of_only_manager(request.advertise, request.availability)?;
+        self.save_listen(listen)?;
         self.enter(&config, StartMode::Restore(Box::new(request.plan))).await
     }
 

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::{
-    DaemonError, State,
+    DaemonError, ListenAddr, State,
     actor::Actor,
     request::{InitOptions, JoinOptions, Reply, Request, RestoreRequest},
 };
@@ -125,7 +125,10 @@ impl Daemon {
     /// Restores a cluster from a backup. Continues if the future is dropped.
     pub async fn restore(&self, mut request: RestoreRequest) -> Result<Arc<Node>, DaemonError> {
         self.prepare_engine(&mut request.availability, EngineJoinOptions::default())?;
-        self.ask(|reply| Request::Restore(Box::new(request), reply)).await
+        // The saved listen address was lost with the state folder, but the engine has it.
+        let ip = self.engine_addresses().await.and_then(|member| member.listen_ip);
+        let listen = ListenAddr { ip, port: None };
+        self.ask(|reply| Request::Restore(Box::new(request), listen, reply)).await
     }
 
     /// Leaves the cluster and deletes the node's state.

@@ -61,7 +61,7 @@ pub(super) type Reply<T> = oneshot::Sender<Result<T, DaemonError>>;
 pub(super) enum Request {
     Init(Box<InitOptions>, Reply<Arc<Node>>),
     Join(Box<JoinOptions>, Reply<Arc<Node>>),
-    Restore(Box<RestoreRequest>, Reply<Arc<Node>>),
+    Restore(Box<RestoreRequest>, ListenAddr, Reply<Arc<Node>>),
     Leave { force: bool, reply: Reply<()> },
     Unlock(UnlockKey, Reply<()>),
 }

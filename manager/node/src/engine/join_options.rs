@@ -35,6 +35,7 @@ pub struct EngineAddresses {
 impl EngineAddresses {
     /// Refuses the options that would have no effect on this engine.
     pub fn check(&self, asked: &EngineJoinOptions) -> Result<(), InvalidValue> {
+        asked.check()?;
         let data_path_ip = resolved(&asked.data_path_addr).ok().map(|addr| addr.host.parse().ok());
         let option = if asked.listen_ip.is_some() && asked.listen_ip != self.listen_ip {
             "--listen-addr"

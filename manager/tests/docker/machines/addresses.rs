@@ -71,4 +71,11 @@ async fn machines_keep_their_addresses_and_find_each_other_after_a_power_cut() {
     );
     let managers = "env -u DOCKER_HOST docker info -f 'knows {{len .Swarm.RemoteManagers}}'";
     manager.sh_until(managers, "knows 1");
+
+    manager.sh("skep backup create swarm.backup");
+    manager.stop_skepd();
+    manager.sh("mv skep lost");
+    manager.start_skepd(&[]);
+    manager.sh("skep backup restore swarm.backup");
+    wait_for_ports(manager, &[2377, 2378, 7946]);
 }

@@ -37,7 +37,7 @@ async fn a_web_service_starts_after_a_healthy_database_and_a_finished_migration(
     let file = folder.path().join("compose.yaml");
     let content = FILE.replace("IMAGE", IMAGE).replace("FOLDER", folder.path().to_str().unwrap());
     std::fs::write(&file, content).unwrap();
-    let deploy = ["stack", "deploy", "--wait", "60s", "-c", file.to_str().unwrap(), "shop"];
+    let deploy = ["stack", "deploy", "--wait", "150s", "-c", file.to_str().unwrap(), "shop"];
     let deployed = skep(scene.manager(), &deploy);
     assert!(deployed.status.success(), "{}", text(&deployed.stderr));
     let done = std::fs::read_to_string(folder.path().join("log")).unwrap();

@@ -63,7 +63,7 @@ impl Init {
     pub async fn run(self, mut session: Session) -> Result<(), Failure> {
         let Session { connection, output } = &mut session;
         let has_data_path_addr = self.data_path_addr.is_some();
-        let request = InitRequest {
+        let mut request = InitRequest {
             advertise_addr: self.advertise_addr.unwrap_or_default(),
             listen_addr: self.listen_addr.unwrap_or_default(),
             force_new_cluster: self.force_new_cluster,
@@ -78,6 +78,15 @@ impl Init {
             swarmkit_compatible_raft: self.swarmkit_compatible_raft,
             snapshot_interval: self.snapshot_interval.unwrap_or_default(),
         };
+        if request.force_new_cluster {
+            // The other options have caused a warning, and must not hold up a recovery.
+            request = InitRequest {
+                advertise_addr: request.advertise_addr,
+                listen_addr: request.listen_addr,
+                force_new_cluster: true,
+                ..InitRequest::default()
+            };
+        }
         let reply = connection.daemon().init(membership::request(connection, request)).await;
         let reply = reply.map_err(Failure::call("initialize the swarm"))?.into_inner();
         let unlock_key = Zeroizing::new(reply.unlock_key);

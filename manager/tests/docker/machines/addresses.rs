@@ -23,7 +23,7 @@ async fn machines_keep_their_addresses_and_find_each_other_after_a_power_cut() {
     manager.sh("skep takeover run --yes");
     wait_for_ports(manager, &[2377, 2378, 7946]);
     manager.refuses(
-        "skep swarm init --force-new-cluster --data-path-port 5000",
+        "docker swarm init --force-new-cluster --data-path-port 5000",
         1,
         "leave out --data-path-port",
     );

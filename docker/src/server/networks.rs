@@ -12,7 +12,8 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::{get, post},
 };
-use http::{StatusCode, request::Parts};
+use bytes::Bytes;
+use http::{StatusCode, header::CONTENT_LENGTH, request::Parts};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use skep_proto::swarmkit;
@@ -127,7 +128,7 @@ async fn inspect(
 
 async fn create(
     State(context): State<Arc<Context>>,
-    parts: Parts,
+    mut parts: Parts,
     RequestBody(body): RequestBody,
 ) -> Result<Response, ApiError> {
     let mut asked: NetworkCreate = json::read(&body)?;
@@ -144,6 +145,8 @@ async fn create(
         {
             return Err(swarm_networks::name_conflict(&asked.name));
         }
+        let body = if asked.driver == "overlay" { without_driver(&body) } else { body };
+        parts.headers.remove(CONTENT_LENGTH);
         return engine.pass(Request::from_parts(parts, Body::from(body))).await;
     }
     if owner == Owner::SwarmWithLocalPlugin {
@@ -160,6 +163,13 @@ async fn create(
     }
     let id = swarm_networks::create(&mut swarm, asked).await?;
     Ok((StatusCode::CREATED, Json(json!({ "Id": id, "Warning": "" }))).into_response())
+}
+
+/// A configuration has no driver, but a newer engine that is no manager refuses one with `overlay`.
+fn without_driver(body: &Bytes) -> Bytes {
+    let Ok(Value::Object(mut fields)) = serde_json::from_slice(body) else { return body.clone() };
+    fields.retain(|name, _| !name.eq_ignore_ascii_case("Driver"));
+    Value::Object(fields).to_string().into()
 }
 
 async fn remove(

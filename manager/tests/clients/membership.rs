@@ -66,6 +66,9 @@ async fn the_engine_follows_its_manager() {
     });
     machine.wait_for(NODES, |nodes| nodes == PAIRED).await;
 
+    // An engine does not remove a container that it creates while it leaves.
+    machine.wait_for(&["ps", "--quiet", "--filter", "name=app"], |ids| !ids.is_empty()).await;
+
     // It leaves with the manager, and may come back at once.
     machine.docker(&["swarm", "leave", "--force"]).unwrap();
     assert_eq!(engine(&machine, &["info", "--format", STATE]), "inactive");

@@ -69,7 +69,9 @@ fn commands(machine: &Machine, container: &str) {
     assert_eq!((code, all.as_str()), (3, "shop_web.1 a\nshop_web.1 b\nshop_web.2 a\nshop_web.2 b"));
     assert_eq!(machine.try_sh("skep exec shop_web seq 1000000 | head -1"), (141, "1".to_owned()));
     assert_eq!(machine.sh(&format!("skep exec {container} hostname")), container);
-    machine.refuses("skep exec shop_web no-such-program", 126, "no-such-program");
+    // The code depends on the version of the engine.
+    let (code, printed) = machine.try_sh("skep exec shop_web no-such-program");
+    assert!(matches!(code, 126 | 127) && printed.contains("no-such-program"), "{code}: {printed}");
     machine.refuses("skep exec shop_web.9 true", 125, "has no running task");
     machine.refuses("skep exec shop_wbe true", 125, "no such service");
     machine.refuses("skep exec -it shop_web sh", 2, "not a terminal");

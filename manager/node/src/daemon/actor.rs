@@ -177,15 +177,7 @@ impl Actor {
     async fn init(&mut self, options: InitOptions) -> Result<Arc<Node>, DaemonError> {
         if options.force_new_cluster {
             let config = self.of_only_manager(options.advertise, None)?;
-            if self.files.found()? {
-                if options.listen.port.is_some_and(|port| Some(port) != self.files.read_port()) {
-                    let text = "--force-new-cluster keeps the port, which the nodes dial; change \
-                                it afterwards with --listen of skepd";
-                    return Err(DaemonError::InvalidArgument(text.to_owned()));
-                }
-                self.save_listen(options.listen)?;
-            }
-            return self.force_new_cluster(&config).await;
+            return self.force_new_cluster(&config, options.listen).await;
         }
         self.check_outside()?;
         options.cluster.check()?;
@@ -265,7 +257,11 @@ impl Actor {
         }
     }
 
-    async fn force_new_cluster(&mut self, config: &Config) -> Result<Arc<Node>, DaemonError> {
+    async fn force_new_cluster(
+        &mut self,
+        config: &Config,
+        listen: ListenAddr,
+    ) -> Result<Arc<Node>, DaemonError> {
         if matches!(&*self.state.borrow(), State::Locked) {
             return Err(DaemonError::Locked);
         }
@@ -279,6 +275,12 @@ impl Actor {
         {
             return Err(NodeError::NotManager.into());
         }
+        if listen.port.is_some_and(|port| Some(port) != self.files.read_port()) {
+            let text = "--force-new-cluster keeps the port, which the nodes dial; change it \
+                        afterwards with --listen of skepd";
+            return Err(DaemonError::InvalidArgument(text.to_owned()));
+        }
+        self.save_listen(listen)?;
         self.state.send_replace(State::Pending);
         // A running manager is unlocked, and must stay so across the restart.
         let unlock_key = self.running.as_ref().and_then(|running| running.node.unlock_key());

@@ -135,10 +135,10 @@ impl ReconcileState {
         let turned =
             |old: &Task| has_ended(old) != has_ended(new) || old.desired_state != new.desired_state;
         let came_up = |old: &Task| state(old) < TaskState::Running as i32 && has_come_up(new);
-        // A new task of a move takes over when it is prepared.
+        // A new task takes over, or starts, when it is prepared.
         let prepared = |old: &Task| {
             let ready = TaskState::Ready as i32;
-            new.desired_state < ready && state(old) < ready && state(new) >= ready
+            new.desired_state <= ready && state(old) < ready && state(new) >= ready
         };
         if self.in_progress.contains(&at)
             && old.is_some_and(|old| turned(old) || came_up(old) || prepared(old))

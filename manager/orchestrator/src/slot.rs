@@ -353,12 +353,17 @@ impl<'a> SlotState<'a> {
         decision.changes.push(Change::Create(Box::new(task)));
     }
 
-    /// Starts a READY task once it is due.
+    /// Starts a READY task once it is due, unless its node is still preparing it.
     fn start_when_due(&self, task: &Arc<Task>, started: UnixMicros, decision: &mut Decision) {
         if task.desired_state != TaskState::Ready as i32 {
             return;
         }
         match start(task, &self.others(task), self.tables, self.now.into(), started) {
+            // A change of a task interrupts its preparation. An engine with the containerd image
+            // store may then reject it.
+            Start::Now if is_on_worker(task) && state(task) < TaskState::Ready as i32 => {
+                decision.in_progress = true;
+            }
             Start::Now => decision.desire(task, goal(self.service)),
             Start::At(at) | Start::AfterStop(at) => {
                 decision.again(at);

@@ -7,6 +7,7 @@ use tokio::task::block_in_place;
 
 use super::side::{Side, plain_task};
 use crate::docker::{
+    api::IS_NEWER_ENGINE,
     networks::spec::{Network, overlay},
     services::spec::{IMAGE, Spec, replicated},
     support::docker,
@@ -74,7 +75,9 @@ async fn networks(side: &mut Side<'_>) -> Ids {
         ["network", "create", "--config-only", "--subnet", subnet, "-o", "parent=eth0", name];
     docker(side.worker, &words).unwrap();
     let mut ids = Ids::new();
-    for network in kinds() {
+    // Stock managers of newer engines never allocate the network with both address families.
+    let is_comparable = |network: &Network| network.name() != "both" || !*IS_NEWER_ENGINE;
+    for network in kinds().into_iter().filter(is_comparable) {
         let id = side.create_network(&network).await;
         side.describe_network(network.name(), &id).await;
         ids.insert(network.name().to_owned(), id);

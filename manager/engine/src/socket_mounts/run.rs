@@ -123,6 +123,7 @@ impl Passes {
             let mounts = self.pass(probe).await;
             let mounts = mounts.inspect_err(|error| debug!(%error, "cannot list socket mounts"));
             reports.publish(request, mounts.unwrap_or_default());
+            reports.set_switched(!self.watched.is_empty());
             sleep(PASS_DELAY).await;
             tokio::select! {
                 () = sleep(interval) => interval = (interval * 2).min(INTERVAL_MAX),

@@ -10,7 +10,7 @@ use skep_ctl_base::{
 use skep_ctl_services::{config, container, secret, service, stack, stats, task};
 use skep_ctl_swarm::{
     audit, docker_context, doctor, events, info, network, node, raft, status, support_bundle,
-    swarm, user, version,
+    swarm, user, version, volume,
 };
 use skep_ctl_takeover as takeover;
 use skep_proto::skep::GetStatusRequest;
@@ -104,6 +104,9 @@ enum Command {
     /// Manage networks
     #[command(subcommand)]
     Network(network::Command),
+    /// List, pin, move, export and import the local volumes of all nodes
+    #[command(subcommand)]
+    Volume(volume::Command),
     /// Deploy and manage stacks: services of Compose files, together
     #[command(subcommand)]
     Stack(stack::Command),
@@ -236,6 +239,7 @@ async fn execute(command: Command, session: Session) -> Result<(), Failure> {
         Command::Secret(command) => secret::run(command, session).await,
         Command::Config(command) => config::run(command, session).await,
         Command::Network(command) => network::run(command, session).await,
+        Command::Volume(command) => volume::run(command, session).await,
         Command::Stack(command) => stack::run(command, session).await,
         Command::Backup(command) => backup::run(command, session).await,
         Command::Raft(command) => raft::run(command, session).await,

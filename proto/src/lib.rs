@@ -31,6 +31,7 @@ pub mod roles;
 pub mod sticky;
 pub mod summary;
 pub mod usage;
+mod volumes;
 
 pub use deprecated::*;
 

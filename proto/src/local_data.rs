@@ -29,24 +29,33 @@ pub fn spec_needs_local_data(spec: &ServiceSpec) -> bool {
         && spec.task.as_ref().is_some_and(|task| !local_data(task).is_empty())
 }
 
+/// Whether the mount is a local volume, or a writable bind mount.
+pub fn is_local_data(mount: &Mount) -> bool {
+    match mount.r#type() {
+        Type::Volume => is_local(mount),
+        Type::Bind => !mount.readonly && !mount.source.ends_with(".sock"),
+        _ => false,
+    }
+}
+
 fn described(mount: &Mount) -> Option<String> {
     let Mount { source, target, .. } = mount;
-    match mount.r#type() {
-        Type::Volume if !is_local(mount) => None,
-        Type::Volume if source.is_empty() => Some(format!("the volume at {target}")),
-        Type::Volume => Some(format!("volume {source}")),
-        Type::Bind if !mount.readonly && !source.ends_with(".sock") => {
-            Some(format!("bind mount {source}"))
-        }
-        _ => None,
-    }
+    is_local_data(mount).then(|| match mount.r#type() {
+        Type::Volume if source.is_empty() => format!("the volume at {target}"),
+        Type::Volume => format!("volume {source}"),
+        _ => format!("bind mount {source}"),
+    })
+}
+
+/// Whether the `local` driver keeps no data on the node with this option `type`.
+pub fn is_shared_type(kind: &str) -> bool {
+    SHARED_TYPES.contains(&kind)
 }
 
 fn is_local(volume: &Mount) -> bool {
     let driver = volume.volume_options.as_ref().and_then(|options| options.driver_config.as_ref());
     driver.is_none_or(|driver| {
-        let is_shared =
-            driver.options.get("type").is_some_and(|kind| SHARED_TYPES.contains(&kind.as_str()));
+        let is_shared = driver.options.get("type").is_some_and(|kind| is_shared_type(kind));
         matches!(driver.name.as_str(), "" | "local") && !is_shared
     })
 }

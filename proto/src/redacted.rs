@@ -51,6 +51,7 @@ redacted! {
     skep::CreateCertificateResponse { certificate, credential; key }
     skep::SignInRequest { provider, redirect_uri; id_token, code, code_verifier, device_code }
     skep::SignInResponse { name; token }
+    skep::VolumeCommand { action, name, transfer_id, image; registry_auth }
     skep::ExecOptions { user, working_dir, tty, privileged; command, env }
 }
 

@@ -100,11 +100,9 @@ impl Worker {
         U: FnMut(&TaskInfo) -> ResourceUsage,
     {
         let (report, reports) = watch::channel(NodeReport::default());
-        let dial = Arc::new(connect::Dial::new(self.security.client_config(), PeerName::Manager));
         // A simulated task has no container that could answer a call.
-        let config =
-            LinkConfig { dial, reports, answer: Arc::new(|_, _, _| Box::pin(async {})), seed };
-        let (links, node) = (link::run(self.remotes.watch(), config), self.node.clone());
+        let links = self.link(reports, Arc::new(|_, _, _| Box::pin(async {})), seed);
+        let node = self.node.clone();
         let sampling = async move {
             loop {
                 let running =
@@ -120,6 +118,17 @@ impl Worker {
         async move {
             tokio::join!(links, sampling);
         }
+    }
+
+    /// Sends these reports to all managers, and answers their calls. Never returns.
+    pub fn link(
+        &self,
+        reports: watch::Receiver<NodeReport>,
+        answer: link::Answer,
+        seed: u64,
+    ) -> impl Future<Output = ()> + use<> {
+        let dial = Arc::new(connect::Dial::new(self.security.client_config(), PeerName::Manager));
+        link::run(self.remotes.watch(), LinkConfig { dial, reports, answer, seed })
     }
 
     /// Disconnects the worker like a lost network: its agent stops without a word, and its tasks

@@ -93,6 +93,11 @@ pub(super) const SERVICES: &[Service] = &[
     service("skep.v1.Images", CLIENTS_ONLY),
     service("skep.v1.Lists", CLIENTS_ONLY),
     Service {
+        exceptions: &[("ExportVolume", CLIENTS_ONLY), ("UploadVolume", CLIENTS_ONLY)],
+        repeatable: &["List*"],
+        ..service("skep.v1.LocalVolumes", LEADER_FOR_CLIENTS)
+    },
+    Service {
         repeatable: &["CancelRebalance", "ListMoves"],
         ..service("skep.v1.Moves", LEADER_FOR_CLIENTS)
     },

@@ -54,6 +54,7 @@ const ALL: &[Asset] = assets! {
     "pages/tasks.js"
     "pages/topology.js"
     "pages/usage.js"
+    "pages/volumes.js"
     "palette.js"
     "parts.css"
     "parts.js"

@@ -22,6 +22,7 @@ export const PATHS = [
   '/tasks',
   '/nodes',
   '/networks',
+  '/volumes',
   '/secrets',
   '/configs',
   '/managers',

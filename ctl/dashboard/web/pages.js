@@ -17,6 +17,7 @@ import { stackPage, stacksPage } from './pages/stacks.js';
 import { taskPage } from './pages/task.js';
 import { tasksPage } from './pages/tasks.js';
 import { topologyPage } from './pages/topology.js';
+import { volumesPage } from './pages/volumes.js';
 import { access, may, maySomewhere } from './session.js';
 
 /**
@@ -34,6 +35,7 @@ export const PAGES = [
   { name: 'tasks', title: 'Tasks', keys: 'a', group: 2, view: tasksPage, detail: taskPage },
   { name: 'nodes', title: 'Nodes', keys: 'n', group: 2, view: nodesPage, detail: nodePage },
   { name: 'networks', title: 'Networks', keys: 'w', group: 3, view: networksPage },
+  { name: 'volumes', title: 'Volumes', keys: 'v', group: 3, view: volumesPage },
   { name: 'secrets', title: 'Secrets', keys: 'x', group: 3, view: secretsPage },
   { name: 'configs', title: 'Configs', keys: 'c', group: 3, view: configsPage },
   { name: 'managers', title: 'Managers', keys: 'm', group: 4, view: managersPage },

@@ -20,6 +20,7 @@ export function emptyTables() {
     'usage',
     'shortage',
     'finding',
+    'volume',
     'sample',
     'event',
     'task',

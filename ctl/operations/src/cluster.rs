@@ -105,3 +105,17 @@ pub async fn update_node(
     }
     Err(Failure::Contended { doing: doing(), attempts: UPDATE_ATTEMPTS_MAX })
 }
+
+/// The pinned volumes. Under a stock or older leader there are none.
+pub async fn pinned_volumes(
+    connection: &Connection,
+) -> Result<Vec<skep_proto::skep::LocalVolume>, Failure> {
+    let mut volumes =
+        match connection.volumes().list_local_volumes(connection.request(Default::default())).await
+        {
+            Err(status) if status.code() == tonic::Code::Unimplemented => Vec::new(),
+            reply => reply.map_err(Failure::call("list volumes"))?.into_inner().volumes,
+        };
+    volumes.retain(|volume| volume.pin.is_some());
+    Ok(volumes)
+}

@@ -20,3 +20,4 @@ pub mod support_bundle;
 pub mod swarm;
 pub mod user;
 pub mod version;
+pub mod volume;

@@ -10,7 +10,7 @@ use skep_objects::{
     settings::SETTINGS,
 };
 use skep_proto::{
-    skep::User,
+    skep::{LocalVolume, User},
     swarmkit::{Cluster, Service},
 };
 
@@ -23,6 +23,13 @@ pub fn lost_access(users: &[User]) -> Option<String> {
             shortened(&names)
         )
     })
+}
+
+/// A sentence about these pinned volumes, if there are any.
+pub fn lost_pins(volumes: &[LocalVolume]) -> Option<String> {
+    let places: Vec<String> =
+        volumes.iter().map(|volume| format!("{} on {}", volume.name, volume.hostname)).collect();
+    (!places.is_empty()).then(|| format!("with stock managers tasks do not follow these volumes; first give their services a constraint on the node: {}", shortened(&places)))
 }
 
 /// A sentence for each feature of Skep that some services use.

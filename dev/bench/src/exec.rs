@@ -8,11 +8,7 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
-use skep_testkit::{
-    docker_hosts::{DockerHosts, HostProcess},
-    skepd_process::SETTLE_LIMIT,
-    wait::until_blocking,
-};
+use skep_testkit::docker_hosts::{DockerHosts, HostProcess};
 
 use crate::{
     clusters::skepd_programs,
@@ -109,19 +105,7 @@ impl Exec {
 /// Two managers, and a worker with one task.
 fn form_swarm(skepd: &Path, machines: [Machine<'_>; 3]) -> anyhow::Result<Vec<HostProcess>> {
     let [leader, follower, worker] = machines;
-    let mut daemons = Vec::new();
-    for machine in machines {
-        daemons.push(machine.start_skepd(skepd)?);
-        until_blocking("skepd to answer", SETTLE_LIMIT, || machine.sh("skep status"))?;
-    }
-    let addr = leader.0.addr();
-    leader.sh(&format!("skep swarm init --advertise-addr {addr}"))?;
-    for (machine, role) in [(follower, "manager"), (worker, "worker")] {
-        machine.sh(&format!(
-            "skep swarm join --token {} {addr}",
-            leader.sh(&format!("skep swarm join-token -q {role}"))?
-        ))?;
-    }
+    let daemons = leader.form_swarm(skepd, &[(follower, "manager"), (worker, "worker")])?;
     worker.0.import_busybox(IMAGE)?;
     leader.sh(&format!("skep service create --quiet --no-resolve-image --name web --constraint node.role==worker {IMAGE} sleep 9999"))?;
     Ok(daemons)
@@ -129,11 +113,7 @@ fn form_swarm(skepd: &Path, machines: [Machine<'_>; 3]) -> anyhow::Result<Vec<Ho
 
 /// Half of them pass each manager, and all pipe as fast as they can.
 fn busy_sessions(leader: Machine<'_>, follower: Machine<'_>) -> anyhow::Result<()> {
-    // A node that misses its heartbeats, or gets a new session, is written.
-    let state = || {
-        leader.sh("skep raft status --format '{{.Term}}'; skep node inspect --format '{{.Version.Index}}' $(skep node ls -q)")
-    };
-    let before = state()?;
+    let before = leader.swarm_state()?;
     let line = format!(
         "for n in $(seq {}); do (timeout {BUSY_SECONDS} cat /dev/zero | skep exec -i web cat | wc -c; echo ${{PIPESTATUS[1]}} >> codes) & done; wait",
         BUSY_SESSIONS / 2
@@ -157,7 +137,7 @@ fn busy_sessions(leader: Machine<'_>, follower: Machine<'_>) -> anyhow::Result<(
         );
         ensure!(machine.sh("sort -u codes")? == "0", "a busy session has failed");
     }
-    let after = state()?;
+    let after = leader.swarm_state()?;
     ensure!(before == after, "the raft term or a node has changed: {before:?}, then {after:?}");
     println!(
         "{} busy sessions: {:.0} MiB each; no election, and no node has changed",

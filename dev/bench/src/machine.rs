@@ -5,6 +5,8 @@ use std::{path::Path, time::Instant};
 use skep_testkit::{
     command::run,
     docker_hosts::{DockerHost, HostProcess},
+    skepd_process::SETTLE_LIMIT,
+    wait::until_blocking,
 };
 
 /// The busybox image of a machine. A pull fails at once, so engines use their local copy.
@@ -22,6 +24,31 @@ impl Machine<'_> {
             self.0.command(program).arg("--engine=unix:///var/run/docker.sock"),
             &log,
         )?)
+    }
+
+    /// Starts `skepd` here and on the other machines, which join with their roles.
+    pub fn form_swarm(
+        &self,
+        skepd: &Path,
+        others: &[(Self, &str)],
+    ) -> anyhow::Result<Vec<HostProcess>> {
+        let mut daemons = Vec::new();
+        for machine in [self].into_iter().chain(others.iter().map(|(machine, _)| machine)) {
+            daemons.push(machine.start_skepd(skepd)?);
+            until_blocking("skepd to answer", SETTLE_LIMIT, || machine.sh("skep status"))?;
+        }
+        let addr = self.0.addr();
+        self.sh(&format!("skep swarm init --advertise-addr {addr}"))?;
+        for (machine, role) in others {
+            let token = self.sh(&format!("skep swarm join-token -q {role}"))?;
+            machine.sh(&format!("skep swarm join --token {token} {addr}"))?;
+        }
+        Ok(daemons)
+    }
+
+    /// Changes with an election, and when a node misses its heartbeats or gets a new session.
+    pub fn swarm_state(&self) -> anyhow::Result<String> {
+        self.sh("skep raft status --format '{{.Term}}'; skep node inspect --format '{{.Version.Index}}' $(skep node ls -q)")
     }
 
     /// What a line prints.

@@ -26,6 +26,7 @@ mod stacks;
 mod statistics;
 mod target;
 mod users;
+mod volumes;
 mod waits;
 mod writes;
 
@@ -65,6 +66,8 @@ enum Command {
     Stacks(stacks::Stacks),
     /// Compare exec through a follower with a local docker exec, on real engines; needs root
     Exec(exec::Exec),
+    /// Compare moves of volumes with rsync, on real engines; needs root
+    Volumes(volumes::Volumes),
     /// Measure the CPU that the usage reports of simulated nodes cost each manager
     Samples(samples::Samples),
     /// Compare the example key/value store with etcd: requests per second, latency and CPU
@@ -88,6 +91,7 @@ async fn main() -> ExitCode {
             Command::DockerApi(docker_api) => docker_api.run().await,
             Command::Stacks(stacks) => stacks.run().await,
             Command::Exec(exec) => tokio::task::spawn_blocking(|| exec.run()).await?,
+            Command::Volumes(volumes) => tokio::task::spawn_blocking(|| volumes.run()).await?,
             Command::Samples(samples) => samples.run().await,
             Command::Kv(kv) => kv.run().await,
             Command::Workers(workers) => workers.run().await,

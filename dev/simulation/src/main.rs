@@ -73,6 +73,9 @@ struct Options {
     /// Simulate a deployer whose rights change, whatever the seed
     #[arg(long)]
     users: bool,
+    /// Simulate moves of a volume, whatever the seed
+    #[arg(long, conflicts_with = "users")]
+    volumes: bool,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -98,10 +101,17 @@ fn run_seed(seed: u64, options: &Options) -> anyhow::Result<bool> {
     timeline::start(options.log.clone(), !options.quiet)?;
     abort_if_hung(folder.path().to_owned());
 
-    let (is_reference, has_users) = (options.reference_size, options.users);
+    let is_reference = options.reference_size;
+    let plan_of = if options.users {
+        Plan::with_users
+    } else if options.volumes {
+        Plan::with_volumes
+    } else {
+        Plan::new
+    };
     // The main thread has already drawn its hash keys.
     let running = thread::Builder::new().stack_size(64 << 20).spawn(move || {
-        let plan = if has_users { Plan::with_users(seed) } else { Plan::new(seed) };
+        let plan = plan_of(seed);
         skep_simulation::run(if is_reference { plan.with_reference_size() } else { plan })
     });
     let result = running?
@@ -175,6 +185,7 @@ impl Outcome {
         command.arg("--folder").arg(folder).process_group(0);
         command.args(options.reference_size.then_some("--reference-size"));
         command.args(options.users.then_some("--users"));
+        command.args(options.volumes.then_some("--volumes"));
         let output = command.output().context("cannot start a process for a seed")?;
         Ok(Outcome::parse(&String::from_utf8_lossy(&output.stdout)).unwrap_or_else(|| {
             let error = String::from_utf8_lossy(&output.stderr);
@@ -254,7 +265,10 @@ fn check(
     if let Some(failure) = failure {
         let size = if options.reference_size { " --reference-size" } else { "" };
         let users = if options.users { " --users" } else { "" };
-        println!("seed {seed}: {failure}\n    replay: cargo sim --seed {seed}{size}{users}");
+        let volumes = if options.volumes { " --volumes" } else { "" };
+        println!(
+            "seed {seed}: {failure}\n    replay: cargo sim --seed {seed}{size}{users}{volumes}"
+        );
     }
     let mut totals = totals.lock();
     totals.seeds += 1;

@@ -13,6 +13,8 @@ const AUTOSCALED_EVERY: u64 = 50;
 const FAULTS_EVERY: u64 = 4;
 /// But the multiples of this among them have users.
 const USERS_EVERY: u64 = 5;
+/// And the multiples of this among the rest have volumes.
+const VOLUMES_EVERY: u64 = 7;
 
 /// What a history is about.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -25,6 +27,8 @@ pub(crate) enum Scenario {
     Rollouts,
     /// A deployer tries everything, while its rights change.
     Users,
+    /// A pinned volume moves between workers, amid updates, drains and faults.
+    Volumes,
 }
 
 /// The size of a swarm, and the operations and faults of one history. Each seed has a random subset
@@ -63,6 +67,8 @@ impl Plan {
             plan
         } else if seed.is_multiple_of(USERS_EVERY) {
             Plan::with_users(seed)
+        } else if seed.is_multiple_of(VOLUMES_EVERY) {
+            Plan::with_volumes(seed)
         } else {
             plan.rollouts()
         }
@@ -80,6 +86,34 @@ impl Plan {
             fault_interval: Duration::from_secs(10),
             latency: Duration::ZERO,
             ..Plan::with_faults(seed)
+        }
+    }
+
+    /// A history with moves of a volume, whatever the seed.
+    pub fn with_volumes(seed: u64) -> Plan {
+        use Operation::*;
+        let mut plan = Plan::with_faults(seed);
+        plan.operations.retain(|one| {
+            matches!(
+                one,
+                Update
+                    | RollBack
+                    | Remove
+                    | Drain
+                    | SetAvailability
+                    | Rebalance
+                    | TransferLeadership
+            )
+        });
+        plan.operations.extend([UseVolume; 8]);
+        Plan {
+            scenario: Scenario::Volumes,
+            managers: plan.managers.min(3),
+            spare_daemons: 0,
+            workers: plan.workers.clamp(2, 3),
+            duration: Duration::from_secs(30),
+            operation_interval: Duration::from_secs(2),
+            ..plan
         }
     }
 

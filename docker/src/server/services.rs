@@ -281,10 +281,10 @@ async fn update(
         autoscale::keep_replicas(&mut spec, service.spec.as_ref().and_then(autoscale::replicas));
     }
     let mut warnings = warnings(of_image, &spec);
-    if let Some(ignored) =
-        service.spec.as_ref().and_then(|stored| autoscale::ignored_replicas(stored, &spec))
-    {
-        warnings.get_or_insert_default().push(ignored);
+    for compare in [autoscale::ignored_replicas, skep_objects::sticky::dropped_label] {
+        if let Some(warning) = service.spec.as_ref().and_then(|stored| compare(stored, &spec)) {
+            warnings.get_or_insert_default().push(warning);
+        }
     }
     let request = UpdateServiceRequest {
         service_id: service.id,

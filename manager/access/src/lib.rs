@@ -21,6 +21,7 @@ pub mod rules;
 mod scope;
 pub mod spec;
 mod targets;
+mod volumes;
 pub mod withdrawal;
 
 pub use principal::{Principal, grants_of};

@@ -6,7 +6,7 @@ use skep_proto::{
     interned::Interned,
     prost_types::Any,
     roles::Permission::{Deploy, Discover, View},
-    skep::{Autoscaling, Deployment, DeploymentPart},
+    skep::{Autoscaling, Deployment, DeploymentPart, VolumeOperation, VolumePin},
     swarmkit::{
         Cluster, Config, Network, Node, Resource, Secret, Service, ServiceSpec, Task, TaskSpec,
         object::Object, task_spec::Runtime,
@@ -202,6 +202,9 @@ impl Visible for Deployment {
 /// Of all resources, users see the histories of their stacks.
 impl Visible for Resource {
     fn show(&mut self, scope: &Scope<'_>) -> bool {
+        if [VolumePin::KIND, VolumeOperation::KIND].contains(&self.kind.as_str()) {
+            return scope.may(View, None);
+        }
         if self.kind == Autoscaling::KIND {
             return skep_resources::decode::<Autoscaling>(self)
                 .is_ok_and(|record| scope.may_for_service(View, &record.service_id));

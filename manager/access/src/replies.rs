@@ -78,6 +78,8 @@ changed! {
     skep::DeploymentPlan: |reply, scope| deployment_plan(reply, scope);
     skep::ExplainResponse: |reply, scope| explanation(reply, scope);
     skep::PlanResponse: |reply, scope| placements(reply.placement.iter_mut(), reply.notes.iter_mut(), scope);
+    skep::ListLocalVolumesResponse: |reply, scope| retain(&mut reply.volumes, scope);
+    skep::VolumeOperations: |reply, scope| retain(&mut reply.operations, scope);
     skep::ListMovesResponse: |reply, scope| moves(reply, scope);
     skep::NetworkUsageResponse: |reply, scope| usage(reply, scope);
     skep::NetworkShortagesResponse: |reply, scope| if !scope.may(Discover, None) { *reply = Default::default() };

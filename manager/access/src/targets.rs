@@ -9,6 +9,7 @@ use skep_proto::{
         update_service_request::Rollback,
     },
 };
+use skep_resources::volumes::hostname;
 use skep_store::{By, Object, Tables};
 
 use crate::{
@@ -74,9 +75,18 @@ targets! {
     skep::ContainerFrame: |request, tables| request.call().map(|call| container(tables, call)).unwrap_or_default();
     skep::GetUsageRequest: |request, tables| services(tables, &request.service_ids);
     skep::GetUsageHistoryRequest: |_request, _| Target::default();
-    skep::PruneImagesRequest: |request, tables| nodes(tables, std::slice::from_ref(&request.node_id)).with(if request.dry_run { "dry run" } else { "" });
+    skep::PruneImagesRequest: |request, tables| nodes(tables, std::slice::from_ref(&request.node_id)).flag(request.dry_run, "dry run");
+    skep::PinVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id).flag(request.dry_run, "dry run");
+    skep::UnpinVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id).flag(request.dry_run, "dry run");
+    skep::RemoveLocalVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id).flag(request.dry_run, "dry run");
+    skep::SnapshotVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id);
+    skep::ExportVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id);
+    skep::UploadVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id);
+    skep::ImportVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id).flag(request.replace, "replace").flag(request.dry_run, "dry run");
+    skep::MoveVolumesRequest: |request, tables| moved_volumes(tables, request).flag(request.replace, "replace").flag(request.dry_run, "dry run");
+    skep::CancelVolumeOperationsRequest: |request, _| named(&request.name);
     skep::DrainRequest: |request, tables| nodes(tables, &request.node_ids);
-    skep::RebalanceRequest: |request, tables| services(tables, &request.service_ids).with(if request.dry_run { "dry run" } else { "" });
+    skep::RebalanceRequest: |request, tables| services(tables, &request.service_ids).flag(request.dry_run, "dry run");
     skep::CancelRebalanceRequest: |request, tables| services(tables, &request.service_ids);
     skep::ReleaseSlotsRequest: |request, tables| stored::<Service>(tables, &request.service_name);
     skep::PromoteCanariesRequest: |request, tables| canaries(tables, request.selector.as_ref());
@@ -105,6 +115,10 @@ targets! {
 }
 
 impl Target {
+    fn flag(self, is_set: bool, detail: &str) -> Target {
+        if is_set { self.with(detail) } else { self }
+    }
+
     fn with(self, detail: &str) -> Target {
         match detail {
             "" => self,
@@ -188,6 +202,16 @@ fn container(tables: &Tables, call: &skep::ContainerCall) -> Target {
 
 fn nodes(tables: &Tables, ids: &[String]) -> Target {
     list(ids, |id| named(tables.get_text::<Node>(id).map_or(id, |node| names::hostname(node))))
+}
+
+fn volume(tables: &Tables, name: &str, node_id: &str) -> Target {
+    named(name).flag(!node_id.is_empty(), &format!("on {}", hostname(tables, node_id)))
+}
+
+fn moved_volumes(tables: &Tables, request: &skep::MoveVolumesRequest) -> Target {
+    let skep::MoveVolumesRequest { names, from_node_ids, to_node_id, .. } = request;
+    let moved = if names.is_empty() { nodes(tables, from_node_ids) } else { list(names, named) };
+    moved.flag(!to_node_id.is_empty(), &format!("to {}", hostname(tables, to_node_id)))
 }
 
 fn services(tables: &Tables, ids: &[String]) -> Target {

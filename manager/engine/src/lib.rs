@@ -1,6 +1,7 @@
 //! What a daemon does with the Docker Engine of its machine: [`local_engine`] pairs with it,
 //! [`socket_mounts`] keeps the right socket in its containers, and `containers` answers the
-//! managers' calls to them. `disks` measures its space, and `images` frees it.
+//! managers' calls to them. `disks` measures its space, and `images` frees it. `volumes`
+//! reports and copies its volumes.
 
 #![forbid(unsafe_code)]
 
@@ -9,3 +10,4 @@ mod disks;
 mod images;
 pub mod local_engine;
 pub mod socket_mounts;
+mod volumes;

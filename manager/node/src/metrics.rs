@@ -197,6 +197,7 @@ fn register_manager(
     objects(registry, tables);
     skep_services::workloads::register_metrics(registry, tables);
     skep_services::usage::register_metrics(registry, tables, &services.reports.samples());
+    skep_services::volumes::register_metrics(registry, tables, &services.reports.samples());
     let (nodes, calls) = services.links.counts();
     gauge(
         registry,

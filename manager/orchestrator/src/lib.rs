@@ -20,6 +20,7 @@ mod leaving;
 mod moves;
 mod nodes;
 mod observe;
+pub mod pins;
 mod plan;
 mod predict;
 mod reaper;

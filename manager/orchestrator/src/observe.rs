@@ -6,6 +6,7 @@ use std::sync::Arc;
 use skep_objects::{
     cluster::{STICKY_DEFAULT_LABEL, is_on},
     task::{ended_by_itself, has_ended, has_failed, is_wanted, state},
+    volumes::must_stop,
 };
 use skep_proto::{
     canary::step_message,
@@ -132,6 +133,9 @@ impl ReconcileState {
         let Some(new) = new else {
             return job || self.in_progress.contains(&at) || old.is_some_and(is_wanted);
         };
+        if must_stop(new) && !old.is_some_and(must_stop) {
+            return true;
+        }
         let turned =
             |old: &Task| has_ended(old) != has_ended(new) || old.desired_state != new.desired_state;
         let came_up = |old: &Task| state(old) < TaskState::Running as i32 && has_come_up(new);

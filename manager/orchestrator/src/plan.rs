@@ -6,9 +6,11 @@ use std::{collections::HashSet, sync::Arc};
 
 use skep_objects::{
     cron::as_job,
+    names,
     service::{is_global, is_job},
     sticky::is_sticky,
     task::{has_failed, id, is_wanted},
+    volumes::must_stop,
 };
 use skep_proto::{
     ids::{NodeId, ServiceId},
@@ -100,6 +102,13 @@ impl ReconcileState {
             .iter()
             .filter(|(_, tasks)| is_sticky || tasks.iter().any(|task| is_waiting(task)));
         self.unrecorded.extend(sticky.map(|(slot, _)| SlotId { service: id, slot: *slot }));
+        if is_sticky {
+            // An older version has recorded slots without pinning their volumes.
+            let recorded = skep_resources::sticky::slots(tables, names::service(service));
+            self.unrecorded.extend(
+                recorded.into_iter().map(|slot| SlotId { service: id, slot: Slot::Number(slot) }),
+            );
+        }
         let mut staying = Vec::new();
         if is_job(service) {
             for (_, tasks) in &mut by_slot {
@@ -311,5 +320,10 @@ fn wanted(tasks: &[&Arc<Task>]) -> usize {
 fn needs_reconcile(tables: &Tables, task: &Task) -> bool {
     let displaced = || !task.node_id.is_empty() && is_unavailable(node_of(task, tables));
     let waits = task.desired_state <= TaskState::Ready as i32;
-    is_wanted(task) && (waits || has_failed(task) || displaced() || is_unstarted_job_task(task))
+    is_wanted(task)
+        && (waits
+            || has_failed(task)
+            || displaced()
+            || must_stop(task)
+            || is_unstarted_job_task(task))
 }

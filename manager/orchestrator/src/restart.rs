@@ -6,7 +6,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use skep_objects::task::{ended_by_itself, has_ended, is_of_job, is_on_worker, is_wanted, state};
+use skep_objects::{
+    task::{ended_by_itself, has_ended, is_of_job, is_on_worker, is_wanted, state},
+    volumes::must_stop,
+};
 use skep_proto::{
     leaving::is_leaving,
     sticky::pinned_node,
@@ -78,7 +81,7 @@ pub(super) fn may_restart(task: &Task, tasks: &[&Arc<Task>]) -> bool {
 /// delay could never contain two restarts. In that case the restarts count whose task lived shorter
 /// than the window.
 pub(super) fn no_restart_reason(task: &Task, tasks: &[&Arc<Task>]) -> Option<NoRestartReason> {
-    if !ended_by_itself(task) {
+    if !ended_by_itself(task) || must_stop(task) {
         return None;
     }
     let condition = policy(task).map_or(RestartCondition::Any, |policy| policy.condition());

@@ -15,6 +15,7 @@ use skep_objects::{
         state,
     },
     task_source::TaskSource,
+    volumes::must_stop,
 };
 use skep_proto::{
     ids::TaskId,
@@ -22,7 +23,7 @@ use skep_proto::{
     prost_types::Timestamp,
     swarmkit::{Service, Task, TaskState, service_spec::Mode},
 };
-use skep_resources::job_schedule::is_idle;
+use skep_resources::{job_schedule::is_idle, volumes::stays_on_node};
 use skep_store::Tables;
 
 use super::{
@@ -232,8 +233,10 @@ impl<'a> SlotState<'a> {
         };
         // The old task of a sticky slot may run again when its node is back.
         let may_write = || {
-            self.tasks.iter().any(|task| is_on_worker(task))
-                && is_sticky_slot(self.tables, self.source)
+            let is_sticky = is_sticky_slot(self.tables, self.source);
+            self.tasks
+                .iter()
+                .any(|task| is_on_worker(task) && (is_sticky || stays_on_node(self.tables, task)))
         };
         let desired = if self.tasks.iter().any(running) || may_write() {
             TaskState::Ready
@@ -413,8 +416,8 @@ impl<'a> SlotState<'a> {
         matches!(self.at.slot, Slot::Node(_))
     }
 
-    /// Whether the task needs a replacement: it failed, the node that it runs on keeps no tasks, or
-    /// its job has got another spec before it could start.
+    /// Whether the task needs a replacement: it failed, the node that it runs on keeps no tasks, its
+    /// volume is locked, or its job has got another spec before it could start.
     pub(super) fn is_failed(&self, task: &Task) -> bool {
         let displaced = || {
             !task.node_id.is_empty()
@@ -422,7 +425,7 @@ impl<'a> SlotState<'a> {
                 && self.waits_for_node(task).is_none()
         };
         has_failed(task)
-            || (!is_completed(task) && displaced())
+            || (!is_completed(task) && (displaced() || must_stop(task)))
             || (is_unstarted_job_task(task) && self.is_dirty(task))
     }
 

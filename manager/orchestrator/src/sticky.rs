@@ -10,19 +10,21 @@ use skep_objects::{
     sticky::is_sticky_slot,
     task::{has_ended, id, is_on_worker, is_wanted, state},
     task_source::TaskSource,
+    volumes::{must_stop, of_slot, of_task, service_name},
 };
 use skep_proto::{
     ids::NodeId,
-    skep::StickySlot,
+    skep::{StickySlot, VolumePin},
     sticky::{self as label, pinned_node},
     swarmkit::{Node, Service, Task, TaskState},
 };
-use skep_resources::{ReadError, RecordError, sticky as records};
-use skep_scheduler::NODE_UNKNOWN;
+use skep_resources::{ReadError, RecordError, sticky as records, volumes};
+use skep_scheduler::data;
 use skep_store::{BATCH_CHANGES_MAX, By, StoreError, Tables, Tx};
 
 use super::{
     nodes::is_lost,
+    pins,
     restart::node_of,
     task::{Slot, SlotId, tasks_at},
 };
@@ -72,19 +74,23 @@ pub(super) fn data_node(
 
 /// Whether the task is wanted, and a node that is up has it.
 fn occupies(tables: &Tables, task: &Task) -> bool {
-    is_wanted(task) && is_on_worker(task) && !is_lost(node_of(task, tables))
+    is_wanted(task) && is_on_worker(task) && !must_stop(task) && !is_lost(node_of(task, tables))
 }
 
-/// Pins a new task of the service, if its slot is sticky and has a node.
+/// Pins a new task of the service, if its sticky slot or one of its volumes has a node.
 pub fn pin(tables: &Tables, source: TaskSource<'_>, task: &mut Task) {
     let service = source.service();
     if let (true, Ok(service_id)) = (is_sticky_slot(tables, source), service.id.parse()) {
         let tasks = tasks_at(tables, SlotId { service: service_id, slot: Slot::Number(task.slot) });
         label::pin(task, data_node(tables, service, task.slot, &tasks));
     }
+    // The scheduler reports why there is no such node.
+    if let Ok(node) = data::node_for(tables, service, task) {
+        label::pin(task, node);
+    }
 }
 
-/// Records the node of a slot, if it is sticky.
+/// Records the node of a slot and pins its volumes, if it is sticky.
 pub(super) fn record(tx: &mut Tx, source: TaskSource<'_>, at: SlotId) -> Result<(), RecordError> {
     let service = source.service();
     let (Slot::Number(slot), true) = (at.slot, is_sticky_slot(tx, source)) else { return Ok(()) };
@@ -92,10 +98,24 @@ pub(super) fn record(tx: &mut Tx, source: TaskSource<'_>, at: SlotId) -> Result<
     if records::get(tx, names::service(service), slot).is_err() {
         return Ok(());
     }
-    match data_node(tx, service, slot, &tasks_at(tx, at)) {
-        Some(node) => records::set(tx, names::service(service), slot, Some(node)),
-        None => Ok(()),
+    let tasks = tasks_at(tx, at);
+    let Some(node) = data_node(tx, service, slot, &tasks) else { return Ok(()) };
+    let running =
+        tasks.into_iter().find(|task| occupies(tx, task) && task.node_id == node.as_str()).cloned();
+    records::set(tx, names::service(service), slot, Some(node))?;
+    if let Some(task) = running {
+        return volumes::pin_for_task(tx, &task, node.as_str());
     }
+    for volume in source.spec().into_iter().flat_map(|spec| of_slot(spec, slot)) {
+        if !volumes::is_pinned(tx, &volume.name) {
+            let pin = volumes::new_pin(tx, &volume.name, node.as_str());
+            volumes::add_pin(
+                tx,
+                &VolumePin { service_name: names::service(service).into(), slot, ..pin },
+            )?;
+        }
+    }
+    Ok(())
 }
 
 /// Lets the waiting tasks of a slot start anywhere, if its label says that the service is not
@@ -117,19 +137,23 @@ pub(super) fn unpin_if_turned_off(
 }
 
 /// Whether an earlier task of the slot may still write to the data of this new one: on a node that
-/// is down, or of a removed service with the same name.
+/// is down, or of a removed service with the same name or volume.
 pub(super) fn has_earlier_writer(tables: &Tables, new: &Task) -> bool {
     let Some(node) = pinned_node(new) else { return false };
-    tables.find::<Task>(By::Node(node)).any(|old| {
+    let is_of_slot = |old: &Task| {
         old.slot == new.slot
-            && is_on_worker(old)
             && (!is_wanted(old) || old.service_id != new.service_id)
             && service_name(old).eq_ignore_ascii_case(service_name(new))
-    })
-}
-
-fn service_name(task: &Task) -> &str {
-    task.service_annotations.as_ref().map_or("", |annotations| &annotations.name)
+    };
+    let had_volume = |old: &Task| {
+        tables.get_text::<Service>(&old.service_id).is_none()
+            && of_task(old)
+                .iter()
+                .any(|volume| !volume.is_read_only && of_task(new).contains(volume))
+    };
+    tables
+        .find::<Task>(By::Node(node))
+        .any(|old| is_on_worker(old) && (is_of_slot(old) || had_volume(old)))
 }
 
 /// Whether the task waits for the node that has its data.
@@ -161,6 +185,7 @@ pub fn release(
         }
     }
     let released = choose(tx, name, slot, &tasks)?;
+    let unpinned = release_pins(tx, name, &released, to)?;
     for record in &released {
         if service.is_none() && to.is_none() {
             skep_resources::delete::<StickySlot>(tx, &records::key(name, record.slot))?
@@ -173,15 +198,63 @@ pub fn release(
             tx.modify::<Task>(&id, |task| {
                 label::pin(task, to);
                 // This change also makes the scheduler look at the task again.
-                if let Some(status) = &mut task.status
-                    && status.err.starts_with(NODE_UNKNOWN)
-                {
-                    status.err.clear();
+                if data::is_waiting(task) {
+                    task.status.get_or_insert_default().err.clear();
                 }
             })?;
         }
     }
+    pins::update_waiting_tasks(tx, &unpinned)?;
     Ok(released)
+}
+
+/// Removes or moves the pins of released slots, and returns the names of their volumes.
+fn release_pins(
+    tx: &mut Tx,
+    name: &str,
+    released: &[StickySlot],
+    to: Option<NodeId>,
+) -> Result<Vec<String>, ReleaseError> {
+    let spec =
+        tx.find_one::<Service>(By::Name(name.to_owned())).and_then(|service| service.spec.clone());
+    let is_own = |pin: &VolumePin| pin.service_name.eq_ignore_ascii_case(name);
+    let uses = |record: &StickySlot, pin: &VolumePin| {
+        record.node_id == pin.node_id
+            && match &spec {
+                Some(spec) => {
+                    of_slot(spec, record.slot).iter().any(|volume| volume.name == pin.name)
+                }
+                None => is_own(pin) && pin.slot == record.slot,
+            }
+    };
+    let mut kept: Vec<StickySlot> =
+        skep_resources::list(tx, &[&name.to_lowercase()]).flatten().collect();
+    kept.retain(|record| !released.contains(record));
+    let mut found: Vec<VolumePin> = skep_resources::list(tx, &[]).flatten().collect();
+    found.retain(|pin| released.iter().any(|record| uses(record, pin)));
+    for pin in &found {
+        let volume = &pin.name;
+        let is_other_user = |task: &Arc<Task>| {
+            is_wanted(task)
+                && !has_ended(task)
+                && task.job_iteration.is_none()
+                && label::required_node(task).is_some_and(|node| node.as_str() == pin.node_id)
+                && !service_name(task).eq_ignore_ascii_case(name)
+                && of_task(task).iter().any(|mounted| mounted.name == *volume)
+        };
+        if !(is_own(pin) || data::has_removed_owner(tx, pin))
+            || tx.all::<Task>().any(is_other_user)
+            || volumes::active_operation(tx, volume).is_some()
+        {
+            return Err(ReleaseError::Refused(format!(
+                "volume {volume} is pinned not only for {name}; use 'skep volume unpin' or 'skep volume pin'"
+            )));
+        }
+        if !kept.iter().any(|record| uses(record, pin)) {
+            pins::relocate(tx, pin, to)?;
+        }
+    }
+    Ok(found.into_iter().map(|pin| pin.name).collect())
 }
 
 fn choose(

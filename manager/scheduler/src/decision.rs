@@ -2,11 +2,7 @@
 
 use std::sync::Arc;
 
-use skep_objects::{
-    names,
-    sticky::is_sticky,
-    task::{STOPPED_UNASSIGNED, is_wanted, state},
-};
+use skep_objects::task::{STOPPED_UNASSIGNED, is_wanted, state};
 use skep_proto::{
     ids::{NodeId, TaskId},
     sticky::{pin, pinned_node},
@@ -15,14 +11,12 @@ use skep_proto::{
 use skep_resources::{RecordError, blocked};
 use skep_store::{Object, StoreError, Tx};
 
-use crate::placement::node_accepts_tasks;
+use crate::{data, placement::node_accepts_tasks};
 
 /// SwarmKit's words for a task that the scheduler found a node for.
 pub const ASSIGNED: &str = "scheduler assigned task to node";
 /// SwarmKit's words for a task that came with its node.
 pub const CONFIRMED: &str = "scheduler confirmed task can run on preassigned node";
-/// The beginning of the status of a sticky task whose slot has an unreadable record.
-pub const NODE_UNKNOWN: &str = "the node that has its data is unknown";
 
 /// One change of one task.
 #[derive(Clone, Debug, PartialEq)]
@@ -59,9 +53,9 @@ pub enum Decision {
 pub enum Outcome {
     /// It was written.
     Written,
-    /// The task was pinned to another node instead, which its sticky slot has got meanwhile.
+    /// The task was pinned to another node instead, which has its data.
     Pinned,
-    /// The task stays pending instead: it is blocked, or its sticky slot cannot be read.
+    /// The task stays pending instead: it is blocked, or cannot have its data now.
     Held,
 }
 
@@ -108,31 +102,14 @@ impl Decision {
                 if !unchanged || pinned_node(task).is_some_and(|pinned| pinned != *node) {
                     return Err(stale());
                 }
-                if let Some(reason) = blocked::reason(tx, task) {
+                let task = task.clone();
+                if let Some(reason) = blocked::reason(tx, &task) {
                     explain_wait(tx, id, &reason)?;
                     return Ok(Outcome::Held);
                 }
-                let service = tx
-                    .get_text::<Service>(&task.service_id)
-                    .filter(|service| is_sticky(tx, service));
-                if let Some(name) = service.map(|service| names::service(service).to_owned()) {
-                    let (slot, is_pinned) = (task.slot, pinned_node(task).is_some());
-                    match skep_resources::sticky::get(tx, &name, slot) {
-                        Ok(record) => {
-                            let recorded = record.and_then(|record| record.node_id.parse().ok());
-                            if !is_pinned && recorded.is_some_and(|id: NodeId| id != *node) {
-                                tx.modify::<Task>(&id, |task| pin(task, recorded))?;
-                                return Ok(Outcome::Pinned);
-                            }
-                            skep_resources::sticky::set(tx, &name, slot, Some(*node))?;
-                        }
-                        // The task's label names the node, and the record stays as it is.
-                        Err(_) if is_pinned => {}
-                        Err(error) => {
-                            explain_wait(tx, id, &format!("{NODE_UNKNOWN}: {error}"))?;
-                            return Ok(Outcome::Held);
-                        }
-                    }
+                let outcome = claim_data(tx, id, &task, *node)?;
+                if outcome != Outcome::Written {
+                    return Ok(outcome);
                 }
                 let message = if *preassigned { CONFIRMED } else { ASSIGNED };
                 tx.modify::<Task>(&id, |task| {
@@ -165,6 +142,25 @@ impl Decision {
     }
 }
 
+/// Records that the task's data is on this node, unless it is elsewhere or locked.
+fn claim_data(tx: &mut Tx, id: TaskId, task: &Task, node: NodeId) -> Result<Outcome, WriteError> {
+    // The task of a removed service is about to be removed too.
+    let service = tx.get_text::<Service>(&task.service_id).cloned().unwrap_or_default();
+    let required = data::node_for(tx, &service, task);
+    if let Ok(Some(other)) = required
+        && other != node
+    {
+        tx.modify::<Task>(&id, |task| pin(task, Some(other)))?;
+        return Ok(Outcome::Pinned);
+    }
+    if let Err(wait) = required.and_then(|_| data::check_locks(tx, &service, task, node)) {
+        explain_wait(tx, id, &wait.to_string())?;
+        return Ok(Outcome::Held);
+    }
+    data::record(tx, &service, task, node)?;
+    Ok(Outcome::Written)
+}
+
 /// Writes into the status of a wanted task why it is pending, unless it says that already.
 fn explain_wait(tx: &mut Tx, id: TaskId, text: &str) -> Result<(), StoreError> {
     let timestamp = Some(tx.now());
@@ -180,8 +176,8 @@ fn explain_wait(tx: &mut Tx, id: TaskId, text: &str) -> Result<(), StoreError> {
 
 /// Whether the task waits for something other than a suitable node.
 pub fn is_held(task: &Task) -> bool {
-    let causes = [NODE_UNKNOWN, blocked::NOT_ALLOWED];
-    is_wanted(task) && causes.iter().any(|cause| status_error(task).starts_with(cause))
+    is_wanted(task)
+        && (data::is_waiting(task) || status_error(task).starts_with(blocked::NOT_ALLOWED))
 }
 
 fn status_error(task: &Task) -> &str {

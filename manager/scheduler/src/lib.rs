@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+pub mod data;
 mod decision;
 pub mod enforcer;
 mod explain;
@@ -38,7 +39,8 @@ use skep_proto::{skep::BlockedSpecs, swarmkit::Task};
 use skep_store::{Kind, Lagged, Selector, Store, UpdateError, View, Watcher};
 use tokio::{task::JoinSet, time::sleep};
 
-pub use decision::{Decision, NODE_UNKNOWN};
+pub use data::NODE_UNKNOWN;
+pub use decision::Decision;
 pub use explain::{excluded_by_constraints, explain_placement};
 pub use nodes::NodeIndex;
 pub use place::STATUS_TEXT_INTERVAL;

@@ -20,4 +20,5 @@ pub mod pairing;
 pub mod roles;
 pub mod scheduling;
 pub mod usage;
+pub mod volumes;
 pub mod workloads;

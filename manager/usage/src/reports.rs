@@ -16,6 +16,8 @@ use tokio::time::Instant;
 const AGE_MAX: Duration = Duration::from_secs(20);
 /// More containers than an engine runs.
 const TASKS_MAX: usize = 2_000;
+/// The volumes that are kept of a report.
+const VOLUMES_MAX: usize = 2_000;
 /// Longer than any ID.
 const ID_BYTES_MAX: usize = 64;
 /// The longest text that is kept of a report.
@@ -37,6 +39,11 @@ impl Reports {
         report.tasks.retain(|task| task.task_id.len() <= ID_BYTES_MAX);
         report.tasks.shrink_to_fit();
         report.tasks.sort_unstable_by(|one, other| one.task_id.cmp(&other.task_id));
+        if let Some(reported) = &mut report.volumes {
+            reported.volumes.retain(|volume| skep_objects::volumes::is_valid_name(&volume.name));
+            reported.volumes.truncate(VOLUMES_MAX);
+            reported.volumes.shrink_to_fit();
+        }
         let disks = report.disk.iter_mut().chain(&mut report.image_disk);
         for text in disks.map(|disk| &mut disk.path).chain([&mut report.problem]) {
             *text = text.chars().take(TEXT_CHARS_MAX).collect();

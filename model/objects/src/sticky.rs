@@ -2,7 +2,6 @@
 
 use skep_proto::{
     local_data::spec_needs_local_data,
-    role_constraint::{Form, required_role},
     swarmkit::{Cluster, Service, ServiceSpec, service_spec::Mode},
 };
 use skep_store::Tables;
@@ -10,9 +9,10 @@ use skep_store::Tables;
 use crate::{
     cluster::{self, STICKY_DEFAULT_LABEL},
     labels,
-    node::machines,
+    quote::bare,
     settings::ServiceSettings,
     task_source::TaskSource,
+    volumes::{of_slot, other_data},
 };
 
 /// The value of `skep.sticky`; `None` if it is absent or invalid.
@@ -49,19 +49,11 @@ pub fn is_sticky_in<'c>(cluster: impl FnOnce() -> Option<&'c Cluster>, spec: &Se
     }
 }
 
-/// Whether a task with this spec may start on another node than its data, and no label allows that.
-pub fn may_lose_data(tables: &Tables, spec: &ServiceSpec) -> bool {
-    let placement = spec.task.as_ref().and_then(|task| task.placement.as_ref());
-    let mut constraints = placement.iter().flat_map(|placement| &placement.constraints);
-    // A constraint on the role alone leaves several nodes.
-    let is_of_role =
-        |text: &String| required_role(text).is_some() || Form::Role.translate(text).is_some();
-    matches!(spec.mode, Some(Mode::Replicated(_)))
-        && spec_needs_local_data(spec)
-        && !ServiceSettings::of(spec).sticky.is_set()
-        && !cluster::is_on(cluster::get(tables).map(|cluster| &**cluster), STICKY_DEFAULT_LABEL)
-        && constraints.all(is_of_role)
-        && machines(tables).nth(1).is_some()
+/// The warning for an update that drops the label, where no pinned volume keeps the slots.
+pub fn dropped_label(current: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
+    let mount = other_data(new.task.as_deref()).filter(|_| of_slot(new, 1).is_empty())?;
+    (label(current) == Some(true) && label(new).is_none()).then(|| format!(
+"this removes the label skep.sticky, so a task may start on another node, without the data in {}; set the label again", bare(&mount.source)))
 }
 
 /// Keeps a service sticky when it returns to a spec from before it was. A rollback must not move it

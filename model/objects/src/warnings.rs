@@ -2,16 +2,20 @@
 //! these sentences.
 
 use skep_proto::{
-    local_data::{local_data, spec_needs_local_data},
+    local_data::is_local_data,
     pairing::mounts_docker_socket,
-    swarmkit::{ServiceSpec, service_spec::Mode, task_spec::Runtime},
+    swarmkit::{
+        Mount, ServiceSpec, mount::Type, service_spec::Mode, task_spec::Runtime,
+        update_config::UpdateOrder,
+    },
 };
 
 use crate::{
     labels,
     quote::{bare, shown},
-    service::starts_first,
+    service::{is_job_spec, starts_first},
     settings::{self, SETTINGS, ServiceSettings, Setting},
+    volumes::{is_per_task, mounts, of_slot},
 };
 
 /// The most unknown labels that get a warning.
@@ -20,7 +24,7 @@ const UNKNOWN_MAX: usize = 10;
 /// Only so many characters of a label are compared with the known ones.
 const COMPARED_CHARS_MAX: usize = 64;
 
-/// The warning for a service that [may lose its data](crate::sticky::may_lose_data).
+/// The warning for a service that may lose its data.
 pub const MAY_LOSE_DATA: &str = "a task may start on another node, without its local data; set the label skep.sticky=true, \
     or skep.local-data=disposable if the data is not needed";
 
@@ -28,7 +32,13 @@ pub const MAY_LOSE_DATA: &str = "a task may start on another node, without its l
 pub fn of_spec(spec: &ServiceSpec) -> Vec<String> {
     let mut warnings: Vec<String> = unknown_labels(spec).take(UNKNOWN_MAX).collect();
     warnings.extend(SETTINGS.iter().filter_map(|setting| without_effect(spec, setting)));
-    warnings.extend(two_writers(spec));
+    if !is_job_spec(spec) && ServiceSettings::of(spec).local_data.get().is_none() {
+        warnings.extend(
+            [anonymous_volume, two_writers, replicas_on_one_volume]
+                .iter()
+                .filter_map(|check| check(spec)),
+        );
+    }
     warnings.extend(role_without_socket(spec));
     let is_single = matches!(spec.mode, Some(Mode::Replicated(mode)) if mode.replicas == 1);
     let is_delayed = matches!(ServiceSettings::of(spec).leaving_time(), Ok(Some(_)));
@@ -95,14 +105,55 @@ fn role_without_socket(spec: &ServiceSpec) -> Option<String> {
     })
 }
 
-fn two_writers(spec: &ServiceSpec) -> Option<String> {
-    let task = spec.task.as_ref().filter(|_| starts_first(spec) && spec_needs_local_data(spec))?;
-    // Each task has its own anonymous volume, and bind mounts are often shared on purpose.
-    let volume = local_data(task).into_iter().find(|data| data.starts_with("volume "))?;
+fn anonymous_volume(spec: &ServiceSpec) -> Option<String> {
+    let mount = mounts(spec.task.as_deref())
+        .iter()
+        .find(|mount| is_per_task(mount) && is_local_data(mount))?;
     Some(format!(
-        "with the update order start-first, the old and the new task can write to {} at the same time; use stop-first",
-        bare(&volume)
+        "each task gets a new, empty volume at {}; give the volume a fixed name, or set skep.local-data=disposable \
+         if the data is not needed",
+        bare(&mount.target)
     ))
+}
+
+fn two_writers(spec: &ServiceSpec) -> Option<String> {
+    let rolls_back_so = spec.rollback.is_some_and(|own| own.order() == UpdateOrder::StartFirst);
+    let change = starts_first(spec).then_some("update").or(rolls_back_so.then_some("rollback"))?;
+    let is_single = matches!(spec.mode, Some(Mode::Replicated(mode)) if mode.replicas <= 1);
+    // Several replicas share a bind mount or a remote volume on purpose.
+    let is_exclusive = |mount: &Mount| is_single || mount.source.contains(".Task.Slot");
+    let mut written =
+        mounts(spec.task.as_deref()).iter().filter(|mount| !mount.readonly && !is_per_task(mount));
+    let mount = written.find(|mount| match mount.r#type() {
+        Type::Volume if !is_local_data(mount) => is_exclusive(mount),
+        Type::Volume => !has_one_per_node(spec),
+        _ => is_local_data(mount) && is_exclusive(mount) && !has_one_per_node(spec),
+    })?;
+    let kind = if mount.r#type() == Type::Volume { "volume" } else { "bind mount" };
+    Some(format!(
+        "with the {change} order start-first, the old and the new task can write to {kind} {} at the same time; use stop-first",
+        bare(&mount.source)
+    ))
+}
+
+/// The replicas of a sticky service are meant to have a volume each.
+fn replicas_on_one_volume(spec: &ServiceSpec) -> Option<String> {
+    let has_replicas = matches!(spec.mode, Some(Mode::Replicated(mode)) if mode.replicas > 1);
+    if !has_replicas || has_one_per_node(spec) || crate::sticky::label(spec) != Some(true) {
+        return None;
+    }
+    let shared = of_slot(spec, 1)
+        .into_iter()
+        .find(|volume| !volume.is_read_only && of_slot(spec, 2).contains(volume))?;
+    Some(format!(
+        "replicas on the same node write to the same volume {}; allow one replica per node",
+        shared.name
+    ))
+}
+
+fn has_one_per_node(spec: &ServiceSpec) -> bool {
+    let placement = spec.task.as_ref().and_then(|task| task.placement.as_ref());
+    placement.is_some_and(|placement| placement.max_replicas == 1)
 }
 
 #[cfg(test)]
@@ -157,5 +208,29 @@ mod tests {
         spec.update =
             Some(UpdateConfig { order: UpdateOrder::StartFirst.into(), ..Default::default() });
         assert!(of_spec(&spec)[0].contains("can write to volume data at the same time"));
+    }
+
+    #[test]
+    fn warnings_about_data_follow_the_kind_of_mount_and_the_rollback_order() {
+        for (kind, source, readonly, expected) in [
+            (Type::Volume, "data", false, Some("with the rollback order")),
+            (Type::Volume, "data", true, None),
+            (Type::Volume, "", false, Some("each task gets a new, empty volume")),
+            (Type::Volume, "data-{{.Task.ID}}", false, Some("each task gets a new, empty volume")),
+            (Type::Bind, "/srv/db", false, Some("can write to bind mount /srv/db")),
+            (Type::Bind, "/run/docker.sock", false, None),
+        ] {
+            let mounts = vec![Mount {
+                r#type: kind.into(),
+                source: source.into(),
+                readonly,
+                ..Default::default()
+            }];
+            let mut spec = spec(&[], ContainerSpec { mounts, ..Default::default() });
+            spec.rollback.get_or_insert_default().set_order(UpdateOrder::StartFirst);
+            let found = of_spec(&spec);
+            assert_eq!(found.len(), expected.iter().len(), "{source}");
+            assert!(found.concat().contains(expected.unwrap_or_default()), "{found:?}");
+        }
     }
 }

@@ -14,6 +14,7 @@
 pub mod autoscaling;
 pub mod blocked;
 pub mod canary;
+pub mod data_warnings;
 pub mod deployment;
 pub mod job_schedule;
 mod read;
@@ -23,6 +24,7 @@ pub mod sticky;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod users;
+pub mod volumes;
 mod write;
 
 pub use read::{ReadError, changed, check_versions, decode, get, list, numbers, select, stored};

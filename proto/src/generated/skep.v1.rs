@@ -1121,6 +1121,844 @@ pub mod former_members_server {
         }
     }
 }
+/// Stored: a node has a volume of this name.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VolumeCopy {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    /// Whether a move has left it behind.
+    #[prost(bool, tag = "3")]
+    pub is_old: bool,
+}
+/// Stored: tasks that mount the volume run on this node. Replicas with a volume each have a pin each.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VolumePin {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    /// To name a node that was removed.
+    #[prost(string, tag = "3")]
+    pub hostname: ::prost::alloc::string::String,
+    /// The sticky service and the slot that have pinned it; empty for the operator.
+    #[prost(string, tag = "4")]
+    pub service_name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub slot: u64,
+    /// Set while no task may use the volume.
+    #[prost(message, optional, tag = "6")]
+    pub lock: ::core::option::Option<VolumeLock>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VolumeLock {
+    /// Completes "the volume is locked for".
+    #[prost(string, tag = "1")]
+    pub purpose: ::prost::alloc::string::String,
+    /// The job that may use it meanwhile.
+    #[prost(string, tag = "2")]
+    pub job_id: ::prost::alloc::string::String,
+}
+/// Stored: work for which the tasks that use some volumes of a node are stopped.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VolumeOperation {
+    /// From 1; 0 in a dry run.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(enumeration = "volume_operation::Kind", tag = "2")]
+    pub kind: i32,
+    #[prost(enumeration = "volume_operation::Phase", tag = "3")]
+    pub phase: i32,
+    #[prost(string, repeated, tag = "4")]
+    pub volumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "5")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub hostname: ::prost::alloc::string::String,
+    /// The same as node_id, except in a move.
+    #[prost(string, tag = "7")]
+    pub to_node_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub to_hostname: ::prost::alloc::string::String,
+    /// The services whose running tasks it stops.
+    #[prost(string, repeated, tag = "9")]
+    pub service_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "10")]
+    pub job_id: ::prost::alloc::string::String,
+    #[prost(bool, tag = "11")]
+    pub may_replace: bool,
+    #[prost(bool, tag = "12")]
+    pub may_leave_data: bool,
+    #[prost(message, optional, tag = "13")]
+    pub max_downtime: ::core::option::Option<::prost_types::Duration>,
+    #[prost(bool, tag = "14")]
+    pub is_cancelled: bool,
+    /// Identifies the current attempt, or the upload, on the nodes.
+    #[prost(uint64, tag = "15")]
+    pub transfer_id: u64,
+    #[prost(uint64, tag = "16")]
+    pub size_bytes: u64,
+    #[prost(uint64, tag = "17")]
+    pub copied_bytes: u64,
+    /// What it waits for, or why it has failed.
+    #[prost(string, tag = "18")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "19")]
+    pub created_at: ::core::option::Option<::prost_types::Timestamp>,
+    #[prost(message, optional, tag = "20")]
+    pub stopped_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// When all tasks were running again.
+    #[prost(message, optional, tag = "21")]
+    pub restarted_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// Tasks that have ended up to this version of the store did not fail because of it.
+    #[prost(uint64, tag = "22")]
+    pub since_version: u64,
+}
+/// Nested message and enum types in `VolumeOperation`.
+pub mod volume_operation {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        Move = 0,
+        Snapshot = 1,
+        Import = 2,
+        /// A run of a job with the label skep.stop-volume-users.
+        Job = 3,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Move => "KIND_MOVE",
+                Self::Snapshot => "KIND_SNAPSHOT",
+                Self::Import => "KIND_IMPORT",
+                Self::Job => "KIND_JOB",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "KIND_MOVE" => Some(Self::Move),
+                "KIND_SNAPSHOT" => Some(Self::Snapshot),
+                "KIND_IMPORT" => Some(Self::Import),
+                "KIND_JOB" => Some(Self::Job),
+                _ => None,
+            }
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Phase {
+        Preparing = 0,
+        Copying = 1,
+        Stopping = 2,
+        Stopped = 3,
+        Starting = 4,
+        Done = 5,
+        Failed = 6,
+        Cancelled = 7,
+    }
+    impl Phase {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Preparing => "PHASE_PREPARING",
+                Self::Copying => "PHASE_COPYING",
+                Self::Stopping => "PHASE_STOPPING",
+                Self::Stopped => "PHASE_STOPPED",
+                Self::Starting => "PHASE_STARTING",
+                Self::Done => "PHASE_DONE",
+                Self::Failed => "PHASE_FAILED",
+                Self::Cancelled => "PHASE_CANCELLED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "PHASE_PREPARING" => Some(Self::Preparing),
+                "PHASE_COPYING" => Some(Self::Copying),
+                "PHASE_STOPPING" => Some(Self::Stopping),
+                "PHASE_STOPPED" => Some(Self::Stopped),
+                "PHASE_STARTING" => Some(Self::Starting),
+                "PHASE_DONE" => Some(Self::Done),
+                "PHASE_FAILED" => Some(Self::Failed),
+                "PHASE_CANCELLED" => Some(Self::Cancelled),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VolumeOperations {
+    /// The oldest first.
+    #[prost(message, repeated, tag = "1")]
+    pub operations: ::prost::alloc::vec::Vec<VolumeOperation>,
+}
+/// A volume on one node.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LocalVolume {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub hostname: ::prost::alloc::string::String,
+    #[prost(enumeration = "local_volume::State", tag = "4")]
+    pub state: i32,
+    #[prost(uint64, optional, tag = "5")]
+    pub size_bytes: ::core::option::Option<u64>,
+    #[prost(message, optional, tag = "6")]
+    pub pin: ::core::option::Option<VolumePin>,
+    #[prost(bool, tag = "7")]
+    pub is_old: bool,
+    /// The services that use it on this node, now or when they next run.
+    #[prost(string, repeated, tag = "8")]
+    pub service_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The jobs among them that have the label skep.backup.
+    #[prost(string, repeated, tag = "9")]
+    pub backup_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "10")]
+    pub last_backup_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// The newest one.
+    #[prost(message, optional, tag = "11")]
+    pub operation: ::core::option::Option<VolumeOperation>,
+}
+/// Nested message and enum types in `LocalVolume`.
+pub mod local_volume {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Present = 0,
+        /// The node says that it has no such volume.
+        Missing = 1,
+        NotReporting = 2,
+        NodeRemoved = 3,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Present => "STATE_PRESENT",
+                Self::Missing => "STATE_MISSING",
+                Self::NotReporting => "STATE_NOT_REPORTING",
+                Self::NodeRemoved => "STATE_NODE_REMOVED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_PRESENT" => Some(Self::Present),
+                "STATE_MISSING" => Some(Self::Missing),
+                "STATE_NOT_REPORTING" => Some(Self::NotReporting),
+                "STATE_NODE_REMOVED" => Some(Self::NodeRemoved),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListLocalVolumesRequest {
+    /// Empty for all.
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListLocalVolumesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub volumes: ::prost::alloc::vec::Vec<LocalVolume>,
+    /// Which nodes do not report, a sentence for each cause.
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PinVolumeRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    /// Keep the pins on other nodes.
+    #[prost(bool, tag = "3")]
+    pub add: bool,
+    /// Also on a node that has no such volume, or an old copy.
+    #[prost(bool, tag = "4")]
+    pub force: bool,
+    #[prost(bool, tag = "5")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnpinVolumeRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveLocalVolumeRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    /// Only remove the record, for a node that does not report.
+    #[prost(bool, tag = "3")]
+    pub forget: bool,
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VolumeChange {
+    #[prost(string, tag = "1")]
+    pub hostname: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveVolumesRequest {
+    /// Empty for all volumes that tasks need on the nodes.
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "2")]
+    pub from_node_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Empty for the suitable node with the most free space.
+    #[prost(string, tag = "3")]
+    pub to_node_id: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub replace: bool,
+    /// Also move tasks that write to bind mounts.
+    #[prost(bool, tag = "5")]
+    pub leave_data_behind: bool,
+    #[prost(message, optional, tag = "6")]
+    pub max_downtime: ::core::option::Option<::prost_types::Duration>,
+    #[prost(bool, tag = "7")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotVolumeRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub max_downtime: ::core::option::Option<::prost_types::Duration>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExportVolumeRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    /// Of a snapshot; 0 for the volume itself.
+    #[prost(uint64, tag = "3")]
+    pub transfer_id: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExportVolumeResponse {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub data: ::prost::bytes::Bytes,
+    #[prost(string, tag = "2")]
+    pub warning: ::prost::alloc::string::String,
+    /// An archive without this message is incomplete.
+    #[prost(bool, tag = "3")]
+    pub is_end: bool,
+}
+/// The first message names the volume, and the others have the archive.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UploadVolumeRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub data: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UploadVolumeResponse {
+    #[prost(uint64, tag = "1")]
+    pub transfer_id: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportVolumeRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub transfer_id: u64,
+    #[prost(bool, tag = "4")]
+    pub replace: bool,
+    #[prost(bool, tag = "5")]
+    pub stop: bool,
+    #[prost(bool, tag = "6")]
+    pub dry_run: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListVolumeOperationsRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelVolumeOperationsRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+/// From a manager to a node.
+#[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct VolumeCommand {
+    #[prost(enumeration = "volume_command::Action", tag = "1")]
+    pub action: i32,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub transfer_id: u64,
+    /// For COMMIT.
+    #[prost(bool, tag = "4")]
+    pub may_replace: bool,
+    #[prost(btree_map = "string, string", tag = "5")]
+    pub labels: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// For PULL_IMAGE.
+    #[prost(string, tag = "6")]
+    pub image: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub registry_auth: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `VolumeCommand`.
+pub mod volume_command {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+    #[repr(i32)]
+    pub enum Action {
+        Unspecified = 0,
+        /// The answer is a VolumeFacts.
+        Inspect = 1,
+        PullImage = 2,
+        /// Creates an empty, temporary volume for a transfer.
+        Begin = 3,
+        /// The answer is one round of a copy, which is the input of RECEIVE.
+        Send = 4,
+        SendLast = 5,
+        Receive = 6,
+        /// The answer, or the input, is a tar archive.
+        Pack = 7,
+        Unpack = 8,
+        /// Gives the volume the data of the temporary one, in one step. It can be repeated.
+        Commit = 9,
+        /// Ends a transfer, and removes its temporary volume.
+        Discard = 10,
+        Remove = 11,
+    }
+    impl Action {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "ACTION_UNSPECIFIED",
+                Self::Inspect => "ACTION_INSPECT",
+                Self::PullImage => "ACTION_PULL_IMAGE",
+                Self::Begin => "ACTION_BEGIN",
+                Self::Send => "ACTION_SEND",
+                Self::SendLast => "ACTION_SEND_LAST",
+                Self::Receive => "ACTION_RECEIVE",
+                Self::Pack => "ACTION_PACK",
+                Self::Unpack => "ACTION_UNPACK",
+                Self::Commit => "ACTION_COMMIT",
+                Self::Discard => "ACTION_DISCARD",
+                Self::Remove => "ACTION_REMOVE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "ACTION_UNSPECIFIED" => Some(Self::Unspecified),
+                "ACTION_INSPECT" => Some(Self::Inspect),
+                "ACTION_PULL_IMAGE" => Some(Self::PullImage),
+                "ACTION_BEGIN" => Some(Self::Begin),
+                "ACTION_SEND" => Some(Self::Send),
+                "ACTION_SEND_LAST" => Some(Self::SendLast),
+                "ACTION_RECEIVE" => Some(Self::Receive),
+                "ACTION_PACK" => Some(Self::Pack),
+                "ACTION_UNPACK" => Some(Self::Unpack),
+                "ACTION_COMMIT" => Some(Self::Commit),
+                "ACTION_DISCARD" => Some(Self::Discard),
+                "ACTION_REMOVE" => Some(Self::Remove),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VolumeFacts {
+    #[prost(bool, tag = "1")]
+    pub exists: bool,
+    #[prost(uint64, tag = "2")]
+    pub size_bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub files: u64,
+    #[prost(btree_map = "string, string", tag = "4")]
+    pub labels: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// What a transfer may take of the disk.
+    #[prost(uint64, tag = "5")]
+    pub free_bytes: u64,
+    #[prost(uint64, tag = "6")]
+    pub free_files: u64,
+    /// The IDs that root has under userns-remap; otherwise empty.
+    #[prost(string, tag = "7")]
+    pub id_mapping: ::prost::alloc::string::String,
+    /// The running containers that use it, and are not tasks.
+    #[prost(string, repeated, tag = "8")]
+    pub other_containers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The named volumes of a node that have the driver local.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VolumeReport {
+    #[prost(message, repeated, tag = "1")]
+    pub volumes: ::prost::alloc::vec::Vec<ReportedVolume>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportedVolume {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Not set until it is measured.
+    #[prost(uint64, optional, tag = "2")]
+    pub size_bytes: ::core::option::Option<u64>,
+}
+crate::grpc::impl_wire!(ListLocalVolumesRequest);
+crate::grpc::impl_wire!(ListLocalVolumesResponse);
+crate::grpc::impl_wire!(PinVolumeRequest);
+crate::grpc::impl_wire!(VolumeChange);
+crate::grpc::impl_wire!(UnpinVolumeRequest);
+crate::grpc::impl_wire!(RemoveLocalVolumeRequest);
+crate::grpc::impl_wire!(MoveVolumesRequest);
+crate::grpc::impl_wire!(VolumeOperations);
+crate::grpc::impl_wire!(SnapshotVolumeRequest);
+crate::grpc::impl_wire!(ExportVolumeRequest);
+crate::grpc::impl_wire!(ExportVolumeResponse);
+crate::grpc::impl_wire!(UploadVolumeRequest);
+crate::grpc::impl_wire!(UploadVolumeResponse);
+crate::grpc::impl_wire!(ImportVolumeRequest);
+crate::grpc::impl_wire!(ListVolumeOperationsRequest);
+crate::grpc::impl_wire!(CancelVolumeOperationsRequest);
+/// The client of `LocalVolumes`.
+pub mod local_volumes_client {
+    use tonic::codegen::*;
+    /// The leader answers, except for ExportVolume and UploadVolume. In requests, an empty node_id means the node
+    /// that has the volume.
+    #[derive(Clone, Debug)]
+    pub struct LocalVolumesClient<T> {
+        caller: crate::grpc::client::Caller<T>,
+    }
+    crate::grpc::client::impl_client!(LocalVolumesClient);
+    impl<T> LocalVolumesClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
+    {
+        pub async fn list_local_volumes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListLocalVolumesRequest>,
+        ) -> Result<tonic::Response<super::ListLocalVolumesResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.LocalVolumes/ListLocalVolumes", request.into_request())
+                .await
+        }
+        pub async fn pin_volume(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PinVolumeRequest>,
+        ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.LocalVolumes/PinVolume", request.into_request())
+                .await
+        }
+        pub async fn unpin_volume(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnpinVolumeRequest>,
+        ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.LocalVolumes/UnpinVolume", request.into_request())
+                .await
+        }
+        pub async fn remove_local_volume(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveLocalVolumeRequest>,
+        ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.LocalVolumes/RemoveLocalVolume", request.into_request())
+                .await
+        }
+        pub async fn move_volumes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MoveVolumesRequest>,
+        ) -> Result<tonic::Response<super::VolumeOperations>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.LocalVolumes/MoveVolumes", request.into_request())
+                .await
+        }
+        /// Makes a consistent copy on the same node, for ExportVolume.
+        pub async fn snapshot_volume(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SnapshotVolumeRequest>,
+        ) -> Result<tonic::Response<super::VolumeOperations>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.LocalVolumes/SnapshotVolume", request.into_request())
+                .await
+        }
+        pub async fn export_volume(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExportVolumeRequest>,
+        ) -> Result<
+            tonic::Response<tonic::Streaming<super::ExportVolumeResponse>>,
+            tonic::Status,
+        > {
+            self.caller
+                .server_streaming(
+                    "/skep.v1.LocalVolumes/ExportVolume",
+                    request.into_request(),
+                )
+                .await
+        }
+        /// Unpacks an archive beside the volume, for ImportVolume.
+        pub async fn upload_volume(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::UploadVolumeRequest,
+            >,
+        ) -> Result<tonic::Response<super::UploadVolumeResponse>, tonic::Status> {
+            self.caller
+                .client_streaming(
+                    "/skep.v1.LocalVolumes/UploadVolume",
+                    request
+                        .into_streaming_request()
+                        .map(crate::grpc::client::Requests::new),
+                )
+                .await
+        }
+        pub async fn import_volume(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ImportVolumeRequest>,
+        ) -> Result<tonic::Response<super::VolumeOperations>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.LocalVolumes/ImportVolume", request.into_request())
+                .await
+        }
+        pub async fn list_volume_operations(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListVolumeOperationsRequest>,
+        ) -> Result<tonic::Response<super::VolumeOperations>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/skep.v1.LocalVolumes/ListVolumeOperations",
+                    request.into_request(),
+                )
+                .await
+        }
+        pub async fn cancel_volume_operations(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelVolumeOperationsRequest>,
+        ) -> Result<tonic::Response<super::VolumeOperations>, tonic::Status> {
+            self.caller
+                .unary(
+                    "/skep.v1.LocalVolumes/CancelVolumeOperations",
+                    request.into_request(),
+                )
+                .await
+        }
+    }
+}
+/// The server of `LocalVolumes`.
+pub mod local_volumes_server {
+    use tonic::codegen::*;
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.LocalVolumes";
+    /// The methods that a [`LocalVolumesServer`] calls.
+    #[async_trait]
+    pub trait LocalVolumes: Send + Sync + 'static {
+        async fn list_local_volumes(
+            &self,
+            request: tonic::Request<super::ListLocalVolumesRequest>,
+        ) -> Result<tonic::Response<super::ListLocalVolumesResponse>, tonic::Status>;
+        async fn pin_volume(
+            &self,
+            request: tonic::Request<super::PinVolumeRequest>,
+        ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status>;
+        async fn unpin_volume(
+            &self,
+            request: tonic::Request<super::UnpinVolumeRequest>,
+        ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status>;
+        async fn remove_local_volume(
+            &self,
+            request: tonic::Request<super::RemoveLocalVolumeRequest>,
+        ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status>;
+        async fn move_volumes(
+            &self,
+            request: tonic::Request<super::MoveVolumesRequest>,
+        ) -> Result<tonic::Response<super::VolumeOperations>, tonic::Status>;
+        /// Makes a consistent copy on the same node, for ExportVolume.
+        async fn snapshot_volume(
+            &self,
+            request: tonic::Request<super::SnapshotVolumeRequest>,
+        ) -> Result<tonic::Response<super::VolumeOperations>, tonic::Status>;
+        /// The responses of `export_volume`.
+        type ExportVolumeStream: tokio_stream::Stream<
+                Item = Result<super::ExportVolumeResponse, tonic::Status>,
+            >
+            + Send
+            + 'static;
+        async fn export_volume(
+            &self,
+            request: tonic::Request<super::ExportVolumeRequest>,
+        ) -> Result<tonic::Response<Self::ExportVolumeStream>, tonic::Status>;
+        /// Unpacks an archive beside the volume, for ImportVolume.
+        async fn upload_volume(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::UploadVolumeRequest>>,
+        ) -> Result<tonic::Response<super::UploadVolumeResponse>, tonic::Status>;
+        async fn import_volume(
+            &self,
+            request: tonic::Request<super::ImportVolumeRequest>,
+        ) -> Result<tonic::Response<super::VolumeOperations>, tonic::Status>;
+        async fn list_volume_operations(
+            &self,
+            request: tonic::Request<super::ListVolumeOperationsRequest>,
+        ) -> Result<tonic::Response<super::VolumeOperations>, tonic::Status>;
+        async fn cancel_volume_operations(
+            &self,
+            request: tonic::Request<super::CancelVolumeOperationsRequest>,
+        ) -> Result<tonic::Response<super::VolumeOperations>, tonic::Status>;
+    }
+    /// The leader answers, except for ExportVolume and UploadVolume. In requests, an empty node_id means the node
+    /// that has the volume.
+    #[derive(Debug)]
+    pub struct LocalVolumesServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(LocalVolumesServer);
+    impl<T, B> Service<http::Request<B>> for LocalVolumesServer<T>
+    where
+        T: LocalVolumes,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
+                "/skep.v1.LocalVolumes/ListLocalVolumes" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::list_local_volumes(service, call),
+                        )
+                }
+                "/skep.v1.LocalVolumes/PinVolume" => {
+                    self.0.unary(request, |service, call| T::pin_volume(service, call))
+                }
+                "/skep.v1.LocalVolumes/UnpinVolume" => {
+                    self.0.unary(request, |service, call| T::unpin_volume(service, call))
+                }
+                "/skep.v1.LocalVolumes/RemoveLocalVolume" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::remove_local_volume(service, call),
+                        )
+                }
+                "/skep.v1.LocalVolumes/MoveVolumes" => {
+                    self.0.unary(request, |service, call| T::move_volumes(service, call))
+                }
+                "/skep.v1.LocalVolumes/SnapshotVolume" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::snapshot_volume(service, call),
+                        )
+                }
+                "/skep.v1.LocalVolumes/ExportVolume" => {
+                    self.0
+                        .server_streaming(
+                            request,
+                            |service, call| T::export_volume(service, call),
+                        )
+                }
+                "/skep.v1.LocalVolumes/UploadVolume" => {
+                    self.0
+                        .client_streaming(
+                            request,
+                            |service, call| T::upload_volume(service, call),
+                        )
+                }
+                "/skep.v1.LocalVolumes/ImportVolume" => {
+                    self.0
+                        .unary(request, |service, call| T::import_volume(service, call))
+                }
+                "/skep.v1.LocalVolumes/ListVolumeOperations" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::list_volume_operations(service, call),
+                        )
+                }
+                "/skep.v1.LocalVolumes/CancelVolumeOperations" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::cancel_volume_operations(service, call),
+                        )
+                }
+                _ => crate::grpc::server::unimplemented(),
+            }
+        }
+    }
+}
 /// Replaces the node's previous report.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeReport {
@@ -1137,6 +1975,9 @@ pub struct NodeReport {
     /// Of the folder with the images, which may be the same. Older versions do not set it.
     #[prost(message, optional, tag = "5")]
     pub image_disk: ::core::option::Option<DiskSpace>,
+    /// Not set by older versions, and until the node has listed them.
+    #[prost(message, optional, tag = "6")]
+    pub volumes: ::core::option::Option<VolumeReport>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TaskUsage {
@@ -1690,7 +2531,7 @@ pub struct ContainerFailure {
     #[prost(string, tag = "2")]
     pub message: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeCommand {
     /// Unique among the calls of this manager.
     #[prost(uint64, tag = "1")]
@@ -1700,9 +2541,11 @@ pub struct NodeCommand {
     pub call: ::core::option::Option<ContainerCall>,
     #[prost(string, tag = "3")]
     pub container_id: ::prost::alloc::string::String,
-    /// If this is set, `call` is empty.
+    /// If one of these is set, `call` is empty.
     #[prost(message, optional, tag = "4")]
     pub images: ::core::option::Option<ImageCommand>,
+    #[prost(message, optional, tag = "5")]
+    pub volume: ::core::option::Option<VolumeCommand>,
 }
 /// Except for STATE and FORWARD, each is a request of Docker's Engine API, and the data is its body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -50,6 +50,7 @@ const SOURCES: &[&str] = &[
     "skep/v1/summaries.proto",
     "skep/v1/usage.proto",
     "skep/v1/users.proto",
+    "skep/v1/volumes.proto",
     "skep/v1/workloads.proto",
 ];
 
@@ -91,6 +92,7 @@ const SECRETS: &[&str] = &[
     ".skep.v1.SignInRequest",
     ".skep.v1.SignInResponse",
     ".skep.v1.ExecOptions",
+    ".skep.v1.VolumeCommand",
 ];
 
 /// Fields whose message many objects have in common: they hold it shared, see `shared.rs`.

@@ -5,6 +5,7 @@
 
 mod event;
 mod records;
+mod volumes;
 mod window;
 
 use std::{
@@ -26,7 +27,7 @@ use self::window::Window;
 use crate::backend::Backend;
 
 /// The kinds of objects that can be watched.
-pub const KINDS: [&str; 12] = [
+pub const KINDS: [&str; 14] = [
     "node",
     "service",
     "network",
@@ -39,6 +40,8 @@ pub const KINDS: [&str; 12] = [
     records::REVISION,
     records::RUN,
     records::AUTOSCALE,
+    volumes::PIN,
+    volumes::OPERATION,
 ];
 
 /// Creations, updates and removals, as the bits of one number.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use skep_proto::{
-    skep::{Autoscaling, JobRun, JobSchedule, ServiceRevision},
+    skep::{Autoscaling, JobRun, JobSchedule, ServiceRevision, VolumeOperation, VolumePin},
     swarmkit::{
         Object, Resource, SelectBy, WatchActionKind, object::Object as Of, select_by::By,
         watch_message::Event,
@@ -12,7 +12,7 @@ use skep_proto::{
 };
 use skep_resources::{decode, name};
 
-use super::ObjectEvent;
+use super::{ObjectEvent, volumes};
 
 pub const REVISION: &str = "revision";
 pub const RUN: &str = "run";
@@ -24,6 +24,8 @@ pub fn filter(kind: &str) -> Option<SelectBy> {
         REVISION => name::<ServiceRevision>(&[""; 0]),
         RUN => name::<JobSchedule>(&[""; 0]),
         AUTOSCALE => name::<Autoscaling>(&[""; 0]),
+        volumes::PIN => name::<VolumePin>(&[""; 0]),
+        volumes::OPERATION => name::<VolumeOperation>(&[""; 0]),
         _ => return None,
     };
     Some(SelectBy { by: Some(By::NamePrefix(prefix)) })
@@ -31,6 +33,9 @@ pub fn filter(kind: &str) -> Option<SelectBy> {
 
 /// The events in a change of a resource.
 pub fn events(event: &Event) -> Vec<ObjectEvent> {
+    if let Some(event) = volumes::event(event) {
+        return vec![event];
+    }
     let is_removal = event.action() == WatchActionKind::WatchActionRemove;
     let Some(new) = resource(event.object.as_ref()).filter(|_| !is_removal) else {
         return Vec::new();
@@ -87,7 +92,7 @@ fn autoscale_change(
     }
 }
 
-fn resource(object: Option<&Object>) -> Option<&Resource> {
+pub fn resource(object: Option<&Object>) -> Option<&Resource> {
     match object?.object.as_ref()? {
         Of::Resource(resource) => Some(resource),
         _ => None,

@@ -12,6 +12,7 @@ mod restarts;
 mod rows;
 mod tables;
 mod timeline;
+mod volumes;
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -79,6 +80,7 @@ impl Live {
         tasks.spawn(timeline::run(live.clone(), backend.clone()));
         tasks.spawn(poll::ask_leader(live.clone(), backend));
         tasks.spawn(findings::run(live.clone(), channel.clone()));
+        tasks.spawn(volumes::run(live.clone(), channel.clone()));
         tasks.spawn(poll::run(live.clone(), channel));
         live
     }

@@ -30,6 +30,8 @@ pub enum Kind {
     Shortage,
     /// The findings of `skep doctor`, in one row.
     Finding,
+    /// The local volumes of all nodes, in one row.
+    Volume,
     /// Numbers at a time, for plots.
     Sample,
     /// An entry of the timeline.

@@ -32,7 +32,7 @@ pub async fn print(connection: &Connection, service: &Service) {
         );
     }
     let mut ignored = Vec::new();
-    for since in [Since::Moves, Since::Workloads] {
+    for since in [Since::Moves, Since::Workloads, Since::Volumes] {
         let used: Vec<&str> = SETTINGS
             .iter()
             .filter(|setting| setting.since == since && !setting.without_skep.is_empty())
@@ -57,6 +57,10 @@ async fn leader_predates(connection: &Connection, since: Since) -> bool {
         Since::Moves => {
             let probe = connection.request(ListMovesRequest::default());
             connection.moves().list_moves(probe).await.err()
+        }
+        Since::Volumes => {
+            let probe = connection.request(Default::default());
+            connection.volumes().list_volume_operations(probe).await.err()
         }
         Since::Workloads => {
             let probe = connection.request(ListRunsRequest::default());

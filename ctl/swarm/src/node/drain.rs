@@ -17,7 +17,7 @@ use skep_ctl_operations::{cluster::update_node, moves::MoveProgress, wait::WaitO
 use skep_input::duration::duration;
 use skep_proto::{
     moves::DRAIN_LABEL,
-    skep::{DeadlineAction, DrainRequest, ListMovesRequest},
+    skep::{DeadlineAction, DrainRequest, ListMovesRequest, MoveVolumesRequest},
     swarmkit::{Node, node_spec::Availability, node_status::State},
 };
 use tokio::time::Instant;
@@ -42,6 +42,9 @@ pub struct Drain {
     /// Maximum number of tasks of each node that move at a time
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     max_parallel: Option<u32>,
+    /// First move the volumes that tasks need to other nodes, and drain only if that succeeds
+    #[arg(long, conflicts_with = "detach")]
+    move_volumes: bool,
     /// Print the tasks that would move and the data that they would leave behind; change nothing
     #[arg(long)]
     dry_run: bool,
@@ -76,10 +79,18 @@ impl Drain {
         for given in &self.nodes {
             nodes.push(resolve_node(&session.connection, given).await?);
         }
-        let leaving = leaving_tasks(&session.connection, &nodes).await?;
+        let mut moved = Vec::new();
+        if self.move_volumes {
+            let from_node_ids = nodes.iter().map(|node| node.id.clone()).collect();
+            let request =
+                MoveVolumesRequest { from_node_ids, dry_run: self.dry_run, ..Default::default() };
+            moved = crate::volume::moves::run(&mut session, request, &self.wait).await?;
+        }
+        let mut leaving = leaving_tasks(&session.connection, &nodes).await?;
+        leaving.retain(|task| !task.volumes.iter().any(|volume| moved.contains(&volume.name)));
         if self.dry_run {
             let row = |task: &LeavingTask| {
-                let data = if task.is_sticky {
+                let data = if task.is_sticky || task.pinned_volume.is_some() {
                     "none: it waits for the node".to_owned()
                 } else {
                     task.data.join(", ")

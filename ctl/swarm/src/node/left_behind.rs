@@ -8,10 +8,13 @@ use skep_ctl_base::{
     objects::{Selection, Stored as _},
 };
 use skep_ctl_operations::{
-    cluster::cluster,
+    cluster::{cluster, pinned_volumes},
     task::{Names, name, query::list},
 };
-use skep_objects::sticky::is_sticky_in;
+use skep_objects::{
+    sticky::is_sticky_in,
+    volumes::{Mounted, of_task},
+};
 use skep_proto::{
     local_data::local_data,
     swarmkit::{Node, Service, Task, TaskState, list_tasks_request::Filters},
@@ -25,6 +28,9 @@ pub struct LeavingTask {
     pub data: Vec<String>,
     /// Whether it stops and waits for the node instead.
     pub is_sticky: bool,
+    pub volumes: Vec<Mounted>,
+    /// A volume for which it waits in the same way.
+    pub pinned_volume: Option<String>,
 }
 
 /// The tasks that a drain of these nodes replaces elsewhere.
@@ -41,7 +47,14 @@ pub async fn leaving_tasks(
     }
     let names = Names::all(connection).await?;
     let sticky = sticky_services(connection).await?;
+    let has_volumes = tasks.iter().any(|task| !of_task(task).is_empty());
+    let pinned = if has_volumes { pinned_volumes(connection).await? } else { Vec::new() };
     let leaving = |task: &Task| LeavingTask {
+        volumes: of_task(task),
+        pinned_volume: of_task(task)
+            .into_iter()
+            .map(|volume| volume.name)
+            .find(|name| pinned.iter().any(|pin| pin.name == *name && pin.node_id == task.node_id)),
         is_sticky: sticky.contains(&task.service_id),
         name: name(task, &names),
         node: nodes
@@ -70,13 +83,16 @@ async fn sticky_services(connection: &Connection) -> Result<HashSet<String>, Fai
 
 /// Warns of each task that leaves data behind, or is down until its node is active again.
 pub fn warn_about_data(tasks: &[LeavingTask]) {
-    for LeavingTask { name, node, data, is_sticky } in tasks {
-        let text = match (is_sticky, data.join(" and ").as_str()) {
-            (true, _) => format!(
+    for LeavingTask { name, node, data, is_sticky, pinned_volume, .. } in tasks {
+        let text = match (is_sticky, pinned_volume, data.join(" and ").as_str()) {
+            (_, Some(volume), _) => format!(
+                "{name} stops, and waits until {node} is active again or you move volume {volume}; see 'skep node drain --move-volumes'"
+            ),
+            (true, ..) => format!(
                 "{name} is sticky: it stops, and waits until {node} is active again or you release it"
             ),
-            (false, "") => continue,
-            (false, data) => format!(
+            (false, None, "") => continue,
+            (false, None, data) => format!(
                 "{name} leaves {data} behind on {node}; on another node it starts without that data"
             ),
         };

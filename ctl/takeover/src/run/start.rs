@@ -25,7 +25,7 @@ use crate::{
     check::{constraints::lift_workers_only, findings, severity_word, socket_mounts},
     describe,
     inventory::Inventory,
-    lost_features::{lost_access, lost_features},
+    lost_features::{lost_access, lost_features, lost_pins},
     observe::{Kind, Local, SwarmView},
     plan::{Direction, Goal, Phase, Step, WaitCondition},
     record::{Record, RecordFile, StockManager, Wish},
@@ -120,7 +120,13 @@ impl Runner {
         // A warning must not stop the way back.
         let users = connection.users().list_users(connection.request(Default::default())).await;
         let access = users.ok().and_then(|reply| lost_access(&reply.get_ref().users));
-        for lost in lost_features(&inventory.cluster, &inventory.services).into_iter().chain(access)
+        let pins = lost_pins(
+            &skep_ctl_operations::cluster::pinned_volumes(connection).await.unwrap_or_default(),
+        );
+        for lost in lost_features(&inventory.cluster, &inventory.services)
+            .into_iter()
+            .chain(pins)
+            .chain(access)
         {
             eprintln!("Warning: {}", one_line(&lost));
         }

@@ -56,6 +56,9 @@ fn a_stack_survives_takeover_restarts_upgrade_undo_and_purge() {
     lab.step("exec, users, restart of skepd under an exec");
     swarm.undisturbed(|| exec_and_users(manager));
 
+    lab.step("copies of a volume under the unit");
+    copy_volume(manager);
+
     lab.step("stale VXLAN interface");
     manager.run("ip link add vx-001fff-abcde type vxlan id 8191 dstport 4789 proxy l2miss l3miss");
     manager.wait_for("test ! -e /sys/class/net/vx-001fff-abcde", "");
@@ -102,6 +105,19 @@ fn exec_and_users(manager: &Guest) {
         systemctl restart skepd
         wait $! || grep -o 'skepd was restarted' dump",
         "skepd was restarted",
+    );
+}
+
+fn copy_volume(manager: &Guest) {
+    manager.run(
+        "cd /var/lib/docker/volumes/$(docker volume create files)/_data
+        mknod device c 1 3; touch program; chown 70:71 *; chmod 2750 program; setcap cap_kill=p program
+        skep volume export --node one --stop -o /root/files.tar files
+        skep volume import --node one copy /root/files.tar",
+    );
+    manager.expect(
+        "cd /var/lib/docker/volumes/copy/_data; echo $(stat -c '%u %t' device) $(stat -c %a program) $(getcap program)",
+        "70 1 2750 program cap_kill=p",
     );
 }
 

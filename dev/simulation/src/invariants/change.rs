@@ -6,6 +6,7 @@ use skep_objects::{names::hostname, node::desired_role};
 use skep_proto::swarmkit::{
     ContainerSpec, Node, Service, Task, TaskSpec, TaskState, service_spec::Mode, task_spec::Runtime,
 };
+use skep_resources::volumes::operations;
 use skep_store::{Object, Tables};
 
 use crate::{timeline, world::World};
@@ -34,6 +35,19 @@ impl Change<'_> {
     pub fn record(&self) {
         self.record_kind(describe_node);
         self.record_kind(describe_service);
+        let (old, new) = (operations(self.old), operations(self.new));
+        for one in new.iter().filter(|one| !old.contains(one)) {
+            timeline::record(
+                "store",
+                format_args!(
+                    "volume operation {}, {}: {} {}",
+                    one.number,
+                    one.purpose(),
+                    one.phase().word(),
+                    one.message
+                ),
+            );
+        }
         self.record_kind(|task| describe_task(self.new, task));
     }
 

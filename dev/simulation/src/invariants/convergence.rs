@@ -44,6 +44,11 @@ pub fn check(world: &World) -> Result<(), Violation> {
         check_service(tables, &workers, service)
             .map_err(|what| violation!("service {name}: {what}"))?;
     }
+    if let Some(operation) =
+        skep_resources::volumes::active_operation(tables, crate::world::volumes::VOLUME)
+    {
+        return Err(violation!("{} has not ended", operation.purpose()));
+    }
     check_workers(world, tables)?;
     super::secrets::check_at_rest(world, tables)?;
     check_stack(tables)
@@ -164,7 +169,10 @@ fn check_count(
             let suitable = workers.iter().filter(|node| meets_constraints(node, &task));
             (alive().map(|task| &task.node_id).collect::<BTreeSet<_>>().len(), suitable.count())
         }
-        Some(Mode::ReplicatedJob(job)) if !waits_for_room => {
+        // A job that stops other tasks is not repeated when it fails.
+        Some(Mode::ReplicatedJob(job))
+            if !waits_for_room && !labels::has(service, labels::STOP_VOLUME_USERS) =>
+        {
             match skep_resources::job_schedule::get(tables, &service.id)
                 .expect("the simulation stores only readable records")
                 .runs

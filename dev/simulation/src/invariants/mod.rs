@@ -22,6 +22,7 @@ mod secrets;
 mod slots;
 mod sticky;
 mod stops;
+mod volumes;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -46,6 +47,7 @@ pub struct Invariants {
     leaving: leaving::Leaving,
     schedules: schedules::Schedules,
     sticky: sticky::Sticky,
+    volumes: volumes::Volumes,
     ledger: Arc<Mutex<Ledger>>,
 }
 
@@ -74,6 +76,7 @@ impl Invariants {
             }
         }
         named("secrets", self.secrets.check(world))?;
+        named("volumes", self.volumes.check(world, &self.ledger.lock()))?;
         named("quorum_margin", self.quorum_margin.check(world))
     }
 

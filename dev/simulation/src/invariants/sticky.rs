@@ -30,6 +30,8 @@ impl Sticky {
                     .insert(slot.clone(), task.node_id.clone())
                     .is_some_and(|former| former != task.node_id)
                 && !ledger.released.contains(&slot)
+// The invariant `volumes` checks that the data has moved too.
+&& skep_objects::volumes::of_task(task).is_empty()
             {
                 return Err(violation!("{} has left its data", describe_task(change.new, task)));
             }

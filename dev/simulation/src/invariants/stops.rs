@@ -75,6 +75,9 @@ fn has_reason(tables: &Tables, before: &Tables, task: &Task) -> bool {
         || skep_resources::canary::is_in_progress(tables, service)
             && canaries::slots(before, service).len() > 1
         || must_leave(node, task)
+        || tables
+            .get_text::<Task>(&task.id)
+            .is_some_and(|task| skep_objects::volumes::must_stop(task))
         || is_moving(tables, task)
         || completed_slots(tables, service).contains(&task.slot) && task.job_iteration.is_some()
 }

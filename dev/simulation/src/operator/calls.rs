@@ -9,9 +9,11 @@ use skep_client::channel::Channel;
 use skep_objects::names::hostname;
 use skep_proto::{
     skep::{
-        AbortCanariesRequest, DeploymentRequest, DeploymentRequestPart, DrainRequest,
-        PromoteCanariesRequest, RebalanceRequest, ReleaseSlotsRequest, RestoreRevisionRequest,
-        StartRunRequest, TransferLeadershipRequest, deployments_client::DeploymentsClient,
+        AbortCanariesRequest, CancelVolumeOperationsRequest, DeploymentRequest,
+        DeploymentRequestPart, DrainRequest, MoveVolumesRequest, PromoteCanariesRequest,
+        RebalanceRequest, ReleaseSlotsRequest, RestoreRevisionRequest, SnapshotVolumeRequest,
+        StartRunRequest, TransferLeadershipRequest, UnpinVolumeRequest,
+        deployments_client::DeploymentsClient, local_volumes_client::LocalVolumesClient,
         moves_client::MovesClient, raft_admin_client::RaftAdminClient,
         workloads_client::WorkloadsClient,
     },
@@ -22,7 +24,10 @@ use tokio::{task::JoinHandle, time::timeout};
 use tonic::Status;
 
 use super::{ledger::Ledger, specs::named};
-use crate::{timeline, world::Machine};
+use crate::{
+    timeline,
+    world::{Machine, volumes::VOLUME},
+};
 
 /// The timeout of Docker's clients.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -51,6 +56,10 @@ pub enum Request {
     RestoreRevision(RestoreRevisionRequest),
     Release(ReleaseSlotsRequest),
     StartRun(StartRunRequest),
+    MoveVolumes(MoveVolumesRequest),
+    SnapshotVolume,
+    CancelVolumeOperations,
+    UnpinVolume(String),
 }
 
 impl Call {
@@ -131,7 +140,34 @@ impl Request {
         let channel = channel.into();
         let mut control = ControlClient::new(channel.clone());
         let mut workloads = WorkloadsClient::new(channel.clone());
+        let mut volumes = LocalVolumesClient::new(channel.clone());
         match self {
+            Request::MoveVolumes(request) => {
+                volumes.move_volumes(request).await?;
+            }
+            Request::SnapshotVolume => {
+                volumes
+                    .snapshot_volume(SnapshotVolumeRequest {
+                        name: VOLUME.into(),
+                        ..Default::default()
+                    })
+                    .await?;
+            }
+            Request::CancelVolumeOperations => {
+                volumes
+                    .cancel_volume_operations(CancelVolumeOperationsRequest { name: VOLUME.into() })
+                    .await?;
+            }
+            Request::UnpinVolume(node_id) => {
+                ledger.lock().has_unpinned = true;
+                volumes
+                    .unpin_volume(UnpinVolumeRequest {
+                        name: VOLUME.into(),
+                        node_id,
+                        dry_run: false,
+                    })
+                    .await?;
+            }
             Request::Promote(request) => {
                 workloads.promote_canaries(request).await?;
             }

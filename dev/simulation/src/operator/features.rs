@@ -60,8 +60,10 @@ pub fn repair(tables: &Tables, service: &Service) -> Option<Call> {
             specs::set_label(spec, labels::CRON_SUSPEND, "true")
         }));
     }
-    let has_lost_node =
-        |task: &&Task| pinned_node(task).is_some_and(|node| tables.get::<Node>(&node).is_none());
+    let has_lost_node = |task: &&Task| {
+        pinned_node(task).is_some_and(|node| tables.get::<Node>(&node).is_none())
+            && skep_objects::volumes::of_task(task).is_empty()
+    };
     if let Some(task) = unassigned(tables, service).find(has_lost_node) {
         return Some(release(service, task));
     }

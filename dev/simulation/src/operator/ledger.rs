@@ -13,6 +13,8 @@ pub struct Ledger {
     pub unwanted_services: BTreeSet<String>,
     /// Sticky slots whose release was asked for, by the name of their service.
     pub released: BTreeSet<(String, u64)>,
+    /// Whether the operator has given up the data of the volume.
+    pub has_unpinned: bool,
 }
 
 impl Ledger {

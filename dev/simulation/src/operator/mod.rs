@@ -6,6 +6,7 @@ pub mod features;
 pub mod ledger;
 mod members;
 pub mod specs;
+mod volumes;
 mod workload;
 
 use std::{sync::Arc, time::Duration};
@@ -58,6 +59,8 @@ pub enum Operation {
     Restore,
     /// Promote or abort a canary, return to a revision, release a sticky slot, or start a run.
     UseFeature,
+    /// Move or export the volume, or add a service that uses it. Only histories about volumes do.
+    UseVolume,
 }
 
 impl Operation {
@@ -234,6 +237,8 @@ fn setup(tables: &Tables, scenario: Scenario, rng: &mut StdRng) -> Vec<Call> {
             )
         };
         calls.extend(lacks::<Service>(tables, crate::world::load::SERVICE).then(create));
+    } else if scenario == Scenario::Volumes {
+        calls.extend(volumes::setup(tables, rng));
     } else if scenario == Scenario::Faults && calls.is_empty() {
         let services = FIRST_SERVICES.into_iter().filter(|name| lacks::<Service>(tables, name));
         calls.extend(services.map(|name| workload::create(name, tables, rng)));
@@ -251,6 +256,7 @@ fn repairs(world: &World, tables: &Tables, revision: u32) -> Vec<Call> {
     };
     let mut calls: Vec<Call> =
         workers.map(Arc::as_ref).filter(|node| !is_active(node)).map(activate).collect();
+    calls.extend(volumes::repair(tables));
     for service in tables.all::<Service>() {
         if specs::is_failing(service.spec.as_ref().and_then(|spec| spec.task.as_deref())) {
             calls.push(Call::update_service("repair", service, |spec| {

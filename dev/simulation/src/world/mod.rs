@@ -10,6 +10,7 @@ mod host;
 pub mod load;
 pub mod network;
 mod sockets;
+pub mod volumes;
 pub mod worker;
 
 use std::{fs, sync::Arc, time::Duration};
@@ -114,7 +115,11 @@ impl World {
             let (name, program) = if id < daemons {
                 (format!("daemon-{}", id + 1), Program::Daemon(None))
             } else {
-                (format!("worker-{}", id + 1), Program::Worker(WorkerProcess::new(load.clone())))
+                let disk = (plan.scenario == Scenario::Volumes).then(volumes::Disk::default);
+                (
+                    format!("worker-{}", id + 1),
+                    Program::Worker(WorkerProcess::new(load.clone(), disk)),
+                )
             };
             let rng = plan.rng(&name);
             Machine {

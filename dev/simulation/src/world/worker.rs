@@ -12,7 +12,7 @@ use skep_host::net::Listener;
 use skep_objects::node::GOSSIP_PORT;
 use skep_proto::swarmkit::NodeDescription;
 
-use super::{daemon::manager_addr, host::Host, load::Load, network::ip};
+use super::{daemon::manager_addr, host::Host, load::Load, network::ip, volumes::Disk};
 
 /// The memory of each worker.
 pub const MEMORY_BYTES: i64 = 4 << 30;
@@ -21,12 +21,13 @@ pub const MEMORY_BYTES: i64 = 4 << 30;
 pub struct WorkerProcess {
     fleet: Arc<OnceLock<Fleet>>,
     load: Option<Load>,
+    pub disk: Option<Disk>,
 }
 
 impl WorkerProcess {
-    /// With a load, it also reports usage.
-    pub fn new(load: Option<Load>) -> WorkerProcess {
-        WorkerProcess { fleet: Arc::default(), load }
+    /// With a load, it also reports usage, and with a disk its volume.
+    pub fn new(load: Option<Load>, disk: Option<Disk>) -> WorkerProcess {
+        WorkerProcess { fleet: Arc::default(), load, disk }
     }
 
     /// Joins the swarm of the first machine, before any fault.
@@ -42,12 +43,15 @@ impl WorkerProcess {
             describe,
             ..FleetOptions::new(vec![manager_addr(0)], token)
         };
-        let (WorkerProcess { fleet, load }, gossip) =
+        let (WorkerProcess { fleet, load, disk }, gossip) =
             (self.clone(), (ip(host.id), GOSSIP_PORT).into());
         async move {
             let joined = Fleet::join(options, 1).await?;
             if let Some((load, worker)) = load.zip(joined.workers().first()) {
                 tokio::spawn(load.report(worker));
+            }
+            if let Some((disk, worker)) = disk.zip(joined.workers().first()) {
+                tokio::spawn(disk.serve(worker));
             }
             let _ = fleet.set(joined);
             // The leader probes this port of a silent engine.

@@ -151,7 +151,11 @@ impl Rule {
 
     /// The request is a call to a container.
     fn checks_call(self) -> Rule {
-        Rule { decodes_only_first: true, ..self.checks::<ContainerFrame>() }
+        self.checks::<ContainerFrame>().only_first()
+    }
+
+    fn only_first(self) -> Rule {
+        Rule { decodes_only_first: true, ..self }
     }
 
     /// The request is a deployment in parts, which end with an empty one.

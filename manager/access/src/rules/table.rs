@@ -127,6 +127,19 @@ rules! {
     "skep.v1.Images" {
         PruneImages => admin().names::<skep::PruneImagesRequest>();
     }
+    "skep.v1.LocalVolumes" {
+        ListLocalVolumes => needs(View).filters::<skep::ListLocalVolumesResponse>();
+        ListVolumeOperations => needs(View).filters::<skep::VolumeOperations>();
+        PinVolume => admin().names::<skep::PinVolumeRequest>();
+        UnpinVolume => admin().names::<skep::UnpinVolumeRequest>();
+        RemoveLocalVolume => admin().names::<skep::RemoveLocalVolumeRequest>();
+        MoveVolumes => admin().names::<skep::MoveVolumesRequest>();
+        SnapshotVolume => admin().names::<skep::SnapshotVolumeRequest>();
+        ExportVolume => admin().names::<skep::ExportVolumeRequest>();
+        ImportVolume => admin().names::<skep::ImportVolumeRequest>();
+        CancelVolumeOperations => admin().names::<skep::CancelVolumeOperationsRequest>();
+        UploadVolume => admin().names::<skep::UploadVolumeRequest>().only_first();
+    }
     "skep.v1.Moves" {
         Drain => admin().names::<skep::DrainRequest>();
         Rebalance => needs(Operate).checks::<skep::RebalanceRequest>();

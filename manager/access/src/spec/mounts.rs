@@ -1,6 +1,6 @@
 //! Mounts. Volumes have no owner, so their names decide.
 
-use skep_objects::{api_role, quote::bare};
+use skep_objects::{api_role, labels, quote::bare};
 use skep_proto::{
     pairing::is_docker_socket_mount,
     swarmkit::{ContainerSpec, Mount, Service, ServiceSpec, mount::Type},
@@ -36,7 +36,12 @@ impl Checker<'_> {
                     Ok(())
                 }
                 Ok(Type::Bind) => self.bind(mount),
-                Ok(Type::Volume) => self.volume(&mount.source),
+                Ok(Type::Volume) => {
+                    let stops_others = labels::text(spec, labels::STOP_VOLUME_USERS).is_some()
+                        && self.policy.shares(Kind::Volume, &mount.source);
+                    never(stops_others, "the label skep.stop-volume-users with a shared volume")?;
+                    self.volume(&mount.source)
+                }
                 Ok(Type::Tmpfs) => self.memory_amount(
                     mount.tmpfs_options.as_ref().map_or(0, |options| options.size_bytes),
                     "a tmpfs",

@@ -1,5 +1,5 @@
 //! Answers one call of a manager. It reaches only the container of the task that it names, and that
-//! container's execs, or the images that may be removed.
+//! container's execs, the images that may be removed, or the volume that it names.
 
 use std::{
     future::pending,
@@ -27,7 +27,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::{Status, transport::Channel};
 
 use super::{forward, request, sampler::ENGINE_STOPPED};
-use crate::{images::Images, local_engine::unit, socket_mounts::TASK_LABEL};
+use crate::{images::Images, local_engine::unit, socket_mounts::TASK_LABEL, volumes::Volumes};
 
 /// The engine answers from memory.
 const EVENTS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -36,6 +36,7 @@ const EVENTS_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Answerer {
     pub engine: Engine,
     pub images: Arc<Images>,
+    pub volumes: Arc<Volumes>,
     /// The setting of the node's owner.
     pub access: ContainerAccess,
 }
@@ -69,13 +70,21 @@ impl Answerer {
         input: FrameReceiver,
     ) -> Result<(), Status> {
         let container_id = &command.container_id;
-        let call = command.call.filter(|_| command.images.is_none()).unwrap_or_default();
+        let call = command
+            .call
+            .filter(|_| command.images.is_none() && command.volume.is_none())
+            .unwrap_or_default();
         self.check_access(call.operation())?;
         if unit::is_stopped(self.engine.socket()).await {
             return Err(Status::unavailable(ENGINE_STOPPED));
         }
         if let Some(images) = &command.images {
             return self.serve_images(images, sender).await;
+        }
+        if let Some(volume) = &command.volume {
+            self.volumes.answer(volume, sender, input).await?;
+            sender.send(Kind::End(true)).await;
+            return Ok(());
         }
         let container = self.container(&call, container_id).await?;
         let mut response = match call.operation() {

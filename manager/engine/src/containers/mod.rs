@@ -9,6 +9,7 @@ mod sampler;
 
 use std::{
     future::pending,
+    path::Path,
     sync::{Arc, Weak},
 };
 
@@ -29,16 +30,16 @@ use tokio::sync::watch;
 use tonic::transport::Channel;
 
 use self::answer::Answerer;
-use crate::{images::Images, local_engine::EngineConfig};
+use crate::{images::Images, local_engine::EngineConfig, volumes::Volumes};
 
 /// Links the daemon's node to its managers whenever it is in a swarm. Returns when the daemon has
 /// ended; safe to drop.
 pub async fn run(daemon: &Daemon, config: &EngineConfig) {
     let mut states = daemon.watch_state();
-    let files = NodeFiles::new(&daemon.config().state_dir);
+
     loop {
         let serving = match &*states.borrow_and_update() {
-            State::Active(node) => serve(node, config, &files).boxed(),
+            State::Active(node) => serve(node, config, &daemon.config().state_dir).boxed(),
             _ => pending().boxed(),
         };
         tokio::select! {
@@ -53,16 +54,23 @@ pub async fn run(daemon: &Daemon, config: &EngineConfig) {
 fn serve(
     node: &Arc<Node>,
     config: &EngineConfig,
-    files: &NodeFiles,
+    state_dir: &Path,
 ) -> impl Future<Output = ()> + use<> {
     let (engine, access) = (Engine::new(&config.socket), config.access);
-    let images = Arc::new(Images::new(engine.clone(), files.task_images()));
+    let images = Arc::new(Images::new(engine.clone(), NodeFiles::new(state_dir).task_images()));
     let (report, reports) =
         watch::channel(NodeReport { access: access.into(), ..Default::default() });
-    let answerer = Answerer { engine: engine.clone(), images: images.clone(), access };
+    let volumes = Arc::new(Volumes::new(engine.clone(), state_dir.to_owned(), report.clone()));
+    let answerer = Answerer {
+        volumes: volumes.clone(),
+        engine: engine.clone(),
+        images: images.clone(),
+        access,
+    };
     let bulk = LinkDial { node: Arc::downgrade(node), is_bulk: true };
     let answer = move |command: NodeCommand, addr: &str, channel: Channel| {
-        let is_bulk = command.call.as_ref().is_some_and(|call| call.operation().is_bulk());
+        let is_bulk = command.call.as_ref().is_some_and(|call| call.operation().is_bulk())
+            || command.volume.as_ref().is_some_and(|volume| volume.is_bulk());
         let (answerer, own_connection) = (answerer.clone(), is_bulk.then(|| bulk.dial(addr)));
         async move {
             let channel = match own_connection {
@@ -79,7 +87,7 @@ fn serve(
         LinkConfig { dial, reports, answer: Arc::new(answer), seed: rand::random() },
     );
     async move {
-        tokio::join!(links, sampler::run(engine, report), images.observe());
+        tokio::join!(links, sampler::run(engine, report), images.observe(), volumes.observe());
     }
 }
 

@@ -26,7 +26,8 @@ pub const ENGINE_STOPPED: &str = "its Docker Engine is stopped; start it";
 /// Engines before version 25 answer all waiting requests for counters once a second.
 const REQUESTS_MAX: usize = 64;
 
-/// Replaces the report at each interval, and keeps its access. Never returns; safe to drop.
+/// Replaces the report at each interval, and keeps its access and its volumes. Never returns; safe
+/// to drop.
 pub async fn run(engine: Engine, report: watch::Sender<NodeReport>) {
     let access = report.borrow().access();
     let mut sampler = Sampler { engine, previous: HashMap::new(), folders: None };
@@ -42,7 +43,9 @@ pub async fn run(engine: Engine, report: watch::Sender<NodeReport>) {
         } else {
             sampler.report().await.unwrap_or_else(|error| problem(error.to_string()))
         };
-        report.send_replace(NodeReport { access: access.into(), ..next });
+        report.send_modify(|old| {
+            *old = NodeReport { access: access.into(), volumes: old.volumes.take(), ..next }
+        });
     }
 }
 

@@ -86,6 +86,15 @@ pub async fn lead(context: LeaderContext) -> &'static str {
 }
 
 impl LeaderServices {
+    /// The volumes of the nodes that are linked to this manager.
+    pub fn volumes(&self, store: Store) -> skep_volumes::Volumes {
+        skep_volumes::Volumes {
+            store,
+            reports: self.reports.clone(),
+            nodes: Arc::new(self.links.clone()),
+        }
+    }
+
     /// Creates the services of one manager.
     pub fn new(
         store: &Store,

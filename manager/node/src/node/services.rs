@@ -15,7 +15,8 @@ use skep_proto::{
         backups_server::BackupsServer, containers_server::ContainersServer,
         deployments_server::DeploymentsServer, diagnosis_server::DiagnosisServer,
         former_members_server::FormerMembersServer, images_server::ImagesServer,
-        lists_server::ListsServer, moves_server::MovesServer, networks_server::NetworksServer,
+        lists_server::ListsServer, local_volumes_server::LocalVolumesServer,
+        moves_server::MovesServer, networks_server::NetworksServer,
         node_links_server::NodeLinksServer, pairing_server::PairingServer,
         raft_admin_server::RaftAdminServer, scheduling_server::SchedulingServer,
         sessions_server::SessionsServer, stats_server::StatsServer,
@@ -31,7 +32,8 @@ use skep_proto::{
 use skep_services::{
     containers::ContainersService, deployments::DeploymentsService, images::Cleaner,
     moves::MovesService, networks::NetworksService, pairing::PairingService,
-    scheduling::SchedulingService, usage::StatsService, workloads::WorkloadsService,
+    scheduling::SchedulingService, usage::StatsService, volumes::VolumesService,
+    workloads::WorkloadsService,
 };
 use tonic::{body::Body, server::NamedService, service::Routes};
 use tower::Service;
@@ -75,6 +77,7 @@ impl ManagerServices<'_> {
         let (reports, history) = (leader.reports.clone(), self.history.clone());
         let stats = StatsService { store: store(), reports, history };
         let images = Cleaner::new(store(), group(), leader.reports.clone(), leader.links.clone());
+        let volumes = VolumesService::new(leader.volumes(store()), group(), random.rng());
         let networks = NetworksService::new(store(), group(), leader.allocator.clone());
         Offered { listener, routes: Routes::default() }
             .with(AuditServer::new(AuditService(self.access.clone())))
@@ -90,6 +93,7 @@ impl ManagerServices<'_> {
             .with(health.service())
             .with(ImagesServer::new(images))
             .with(ListsServer::new(control(self.context)))
+            .with(LocalVolumesServer::new(volumes))
             .with(LogBrokerServer::new(leader.logs.clone()))
             .with(LogsServer::new(leader.logs.clone()))
             .with(MovesServer::new(MovesService::new(store(), group(), clock())))

@@ -9,7 +9,6 @@ use std::{
 use skep_objects::{
     cron::as_job,
     service::{is_global, is_job},
-    sticky::is_sticky,
     task::{is_alive, state},
 };
 use skep_proto::{
@@ -18,6 +17,7 @@ use skep_proto::{
     moves::{AtDeadline, Drain, MoveReason, TaskMove},
     swarmkit::{Node, Service, Task, TaskState, node_spec::Availability},
 };
+use skep_resources::volumes::stays_on_node;
 use skep_store::{By, Tables};
 
 use super::{
@@ -177,7 +177,7 @@ impl MovePlan<'_> {
             else {
                 continue;
             };
-            let stops_last = is_global(service) || is_sticky(self.tables, service);
+            let stops_last = is_global(service) || stays_on_node(self.tables, task);
             is_empty &= stops_last && !is_job(service);
             if stops_last
                 || is_job(service)

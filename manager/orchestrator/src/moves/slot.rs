@@ -5,14 +5,14 @@ use std::{sync::Arc, time::Duration};
 use rand::RngCore;
 use skep_objects::{
     service::is_job,
-    sticky::is_sticky,
     task::{id, is_alive, state},
 };
 use skep_proto::{
     ids::NodeId,
     moves::{Drain, MOVE_CANCELLED_LABEL, MOVE_LABEL, MOVED_LABEL, MoveReason, TaskMove},
-    swarmkit::{Service, Task, TaskState},
+    swarmkit::{Task, TaskState},
 };
+use skep_resources::volumes::stays_on_node;
 use skep_store::Tables;
 
 use super::policy::{MovePolicy, ServiceMoves};
@@ -99,8 +99,7 @@ fn is_new(task: &Task) -> bool {
 
 /// Whether the reason for the move still holds.
 fn is_called_for(tables: &Tables, old: &Task, planned: &TaskMove) -> bool {
-    if tables.get_text::<Service>(&old.service_id).is_some_and(|service| is_sticky(tables, service))
-    {
+    if stays_on_node(tables, old) {
         return false;
     }
     let node = node_of(old, tables);

@@ -6,7 +6,6 @@ use std::{collections::BTreeMap, sync::Arc};
 use skep_objects::{
     cron::as_job,
     service::{is_global, is_job},
-    sticky::is_sticky,
     task::{ended_by_itself, is_alive, state},
 };
 use skep_proto::{
@@ -15,6 +14,7 @@ use skep_proto::{
     prost_types::Timestamp,
     swarmkit::{Service, Task, TaskState},
 };
+use skep_resources::volumes::stays_on_node;
 use skep_store::Tables;
 
 use super::{
@@ -71,7 +71,7 @@ impl<'a> MoveReport<'a> {
         if is_global(service) {
             return waits(Some(MoveWait::Global));
         }
-        if is_sticky(tables, service) {
+        if stays_on_node(tables, task) {
             return waits(Some(MoveWait::Sticky));
         }
         let at = SlotId { service: service.id.parse().ok()?, slot: slot_of(service, task)? };

@@ -3,19 +3,18 @@
 //! Pure. The scheduler applies them to the whole cluster. The orchestrator, the constraint
 //! enforcer and the validation of specs use the same rules, so that all agree.
 
-mod constraint;
 mod generic;
 mod platform;
 mod reservation;
 
 use skep_proto::swarmkit::{Node, node_spec, node_status};
 
-pub use constraint::{
-    Constraint, ConstraintError, Constraints, ENGINE_LABELS, NODE_LABELS, Operator, label,
-};
 pub use generic::{GenericPool, Shortage};
 pub use platform::platform_matches;
 pub use reservation::Reservation;
+pub use skep_objects::constraint::{
+    Constraint, ConstraintError, Constraints, ENGINE_LABELS, NODE_LABELS, Operator, label,
+};
 
 /// Whether the node accepts new tasks: it is READY and ACTIVE, and can run them.
 pub fn node_accepts_tasks(node: &Node) -> bool {

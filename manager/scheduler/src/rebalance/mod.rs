@@ -17,15 +17,13 @@ mod tests;
 
 use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 
-use skep_objects::{
-    sticky::is_sticky,
-    task::{self, is_alive},
-};
+use skep_objects::task::{self, is_alive};
 use skep_proto::{
     ids::{NodeId, ServiceId, TaskId},
     moves::TaskMove,
     swarmkit::{Service, Task, TaskState, service_spec::Mode},
 };
+use skep_resources::volumes::keeps_its_nodes;
 use skep_store::{By, Tables};
 
 pub use self::plan::spread;
@@ -81,8 +79,11 @@ fn follow_move(tables: &Tables, state: &mut SchedulerState, old: &Task, now: Sys
 }
 
 fn movable(tables: &Tables, state: &SchedulerState, id: ServiceId) -> Option<MovableService> {
-    let spec =
-        tables.get::<Service>(&id).filter(|service| !is_sticky(tables, service))?.spec.as_ref()?;
+    let spec = tables
+        .get::<Service>(&id)
+        .filter(|service| !keeps_its_nodes(tables, service))?
+        .spec
+        .as_ref()?;
     let Some(Mode::Replicated(_)) = spec.mode else { return None };
     let mut slots: BTreeMap<u64, Vec<&Arc<Task>>> = BTreeMap::new();
     for task in tables.find::<Task>(By::Service(id)).filter(|task| is_alive(task)) {

@@ -14,5 +14,6 @@
 mod image_calls;
 mod links;
 mod service;
+mod volume_calls;
 
 pub use self::{links::Links, service::ContainersService};

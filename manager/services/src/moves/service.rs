@@ -11,7 +11,6 @@ use skep_diagnosis::finding::shortened;
 use skep_objects::{
     names,
     service::{is_global, is_job},
-    sticky::is_sticky,
 };
 use skep_orchestrator::{cancel, is_rebalanced, mark, rebalance};
 use skep_proto::{
@@ -27,6 +26,7 @@ use skep_proto::{
     swarmkit::{Node, Service, Task, node_spec::Availability},
 };
 use skep_raft_group::RaftGroup;
+use skep_resources::volumes::keeps_its_nodes;
 use skep_store::{By, Store, Tables, Tx};
 use tonic::{Request, Response, Status};
 
@@ -94,7 +94,7 @@ impl Moves for MovesService {
         let planned = self.queries.run(move |view| {
             let stays = |id: &ServiceId| {
                 let has_data =
-                    |own: &Arc<Service>| has_data_to_leave(own) && !is_sticky(&view, own);
+                    |own: &Arc<Service>| has_data_to_leave(own) && !keeps_its_nodes(&view, own);
                 !leave_data_behind && view.get::<Service>(id).is_some_and(has_data)
             };
             let (staying, services): (Vec<_>, Vec<_>) =
@@ -214,8 +214,11 @@ fn notes(tables: &Tables, asked: &[ServiceId], with_data: &[ServiceId]) -> Vec<S
     let updated =
         note(asked, &skep_objects::service::is_being_updated, "an update is in progress or paused");
     let reason = "a local volume or bind mount would stay behind (--leave-data-behind moves them)";
-    let sticky =
-        note(asked, &|service| is_sticky(tables, service), "sticky slots stay on their nodes");
+    let sticky = note(
+        asked,
+        &|service| keeps_its_nodes(tables, service),
+        "sticky slots stay on their nodes",
+    );
     updated.into_iter().chain(note(with_data, &|_| true, reason)).chain(sticky).collect()
 }
 

@@ -11,7 +11,8 @@ use skep_objects::{
     cluster, labels, names,
     node::is_lost,
     settings::ServiceSettings,
-    sticky::{is_sticky, may_lose_data},
+    sticky::is_sticky,
+    volumes::of_task,
     warnings,
 };
 use skep_orchestrator::{canary::CanaryUpdate, sticky::is_waiting};
@@ -21,13 +22,14 @@ use skep_proto::{
     sticky::pinned_node,
     swarmkit::{Node, Service, ServiceSpec, Task},
 };
-use skep_resources::job_schedule;
+use skep_resources::{data_warnings::DataWarnings, job_schedule, volumes};
 use skep_store::{By, Tables};
 
 /// Warnings about settings that are probably unintended.
-pub fn warnings(tables: &Tables, spec: &ServiceSpec) -> Vec<String> {
+pub fn warnings(tables: &Tables, data: &DataWarnings<'_>, spec: &ServiceSpec) -> Vec<String> {
     let mut found = warnings::of_spec(spec);
-    found.extend(may_lose_data(tables, spec).then(|| warnings::MAY_LOSE_DATA.to_owned()));
+    found.extend(data.of_volumes(spec));
+    found.extend(data.may_lose_data(spec).then(|| warnings::MAY_LOSE_DATA.to_owned()));
     let has_prometheus = || {
         cluster::get(tables)
             .is_some_and(|own| cluster::label(own, cluster::PROMETHEUS_URL_LABEL).is_some())
@@ -92,7 +94,8 @@ pub fn of_plan(tables: &Tables, service: &Service, replaced: u64, now: SystemTim
 
 fn of_spec(tables: &Tables, service: &Service, now: SystemTime) -> Vec<String> {
     let Some(spec) = &service.spec else { return Vec::new() };
-    let mut notes = warnings(tables, spec);
+    let mut notes = warnings(tables, &DataWarnings::new(tables, [spec]), spec);
+    notes.extend(skep_volumes::listing::notes(tables, service));
     if is_sticky(tables, service) {
         let records = skep_resources::sticky::list(tables, names::service(service));
         let kept = records.iter().flatten().filter(|record| !record.node_id.is_empty());
@@ -166,19 +169,49 @@ fn node_name(record: &StickySlot) -> &str {
     if record.hostname.is_empty() { &record.node_id } else { &record.hostname }
 }
 
-/// The record of a slot whose task waits for its node.
-pub fn awaited_slot(tables: &Tables, task: &Task) -> Option<StickySlot> {
+/// What the operator can do about a task that waits for the node with its data; `None` for any
+/// other task.
+pub fn data_hints(tables: &Tables, task: &Task) -> Option<Vec<String>> {
     // The old task still runs on that node, so the new spec is the obstacle.
-    if skep_objects::successor::predecessor(task).is_some() {
+    if skep_objects::successor::predecessor(task).is_some()
+        || !is_waiting(task)
+        || skep_scheduler::data::is_waiting(task)
+    {
         return None;
     }
-    let service = tables.get_text::<Service>(&task.service_id).filter(|_| is_waiting(task))?;
-    let record = skep_resources::sticky::get(tables, names::service(service), task.slot).ok()??;
-    (pinned_node(task)?.as_str() == record.node_id).then_some(record)
+    let (node, name) =
+        (pinned_node(task)?, names::service(tables.get_text::<Service>(&task.service_id)?));
+    let pin = of_task(task)
+        .iter()
+        .find_map(|volume| volumes::pin(tables, &volume.name, node.as_str()).ok()?);
+    let slot = skep_resources::sticky::get(tables, name, task.slot)
+        .ok()?
+        .filter(|record| record.node_id == node.as_str());
+    let is_up = tables.get::<Node>(&node).is_some_and(|node| !is_lost(node));
+    let mut hints = Vec::from_iter(pin.iter().filter(|_| is_up).map(|pin| {
+        format!("to move it with its data, run `skep volume move {} --to NODE`", pin.name)
+    }));
+    match (slot, pin) {
+        (Some(slot), pin) if pin.as_ref().is_none_or(|pin| pin.service_name == name) => {
+            hints.extend(release_hints(tables, &slot))
+        }
+        (_, Some(pin)) => hints.extend([
+            format!(
+                "if another node has the data now, run `skep volume pin {} --node NODE`",
+                pin.name
+            ),
+            format!(
+                "to start it without the data on {}, run `skep volume unpin {}`",
+                pin.hostname, pin.name
+            ),
+        ]),
+        (_, None) => hints.push("choose another node with `skep volume pin --force`".to_owned()),
+    }
+    Some(hints)
 }
 
 /// What the operator can do about a slot that waits for its node.
-pub fn release_hints(tables: &Tables, record: &StickySlot) -> Vec<String> {
+fn release_hints(tables: &Tables, record: &StickySlot) -> Vec<String> {
     let release = format!("skep service release {}.{}", record.service_name, record.slot);
     let mut namesakes = tables.find::<Node>(By::Name(record.hostname.clone()));
     let successor = namesakes.find(|node| {

@@ -21,3 +21,4 @@ mod sticky;
 mod transfers;
 mod usage;
 mod users;
+mod volumes;

@@ -12,7 +12,9 @@ mod tests;
 use std::{ops::Bound, sync::LazyLock, time::Duration};
 
 use skep_input::InvalidValue;
-use skep_proto::swarmkit::{Service, ServiceSpec};
+use skep_proto::swarmkit::{
+    Service, ServiceSpec, restart_policy::RestartCondition, service_spec::Mode,
+};
 
 pub(crate) use self::table::names;
 pub use self::{
@@ -20,7 +22,7 @@ pub use self::{
     row::{CliOption, Setting, Since, ValueForm},
     table::{SETTINGS, ServiceSettings},
 };
-use crate::{labels::InvalidLabel, service::is_job_spec};
+use crate::{labels::InvalidLabel, service::is_job_spec, volumes};
 
 /// The keys that begin with `skep.`. A slash is the character after the dot.
 const OUR_KEYS: (Bound<&str>, Bound<&str>) = (Bound::Included("skep."), Bound::Excluded("skep/"));
@@ -57,6 +59,34 @@ impl<'s> ServiceSettings<'s> {
             return Err(self.drain_delay.invalid("it does not apply to jobs; remove it"));
         }
         Ok(delay)
+    }
+
+    /// For how long a job may stop the other users of its volumes; `None` if it stops none.
+    pub fn stop_limit(&self) -> Result<Option<Duration>, InvalidLabel> {
+        let Some(limit) = self.stop_volume_users.checked()? else { return Ok(None) };
+        let restart = self.spec.task.as_ref().and_then(|task| task.restart.as_ref());
+        let why = if limit.is_zero() {
+            "it must be longer than 0, such as 30m"
+        } else if !matches!(self.spec.mode, Some(Mode::ReplicatedJob(_))) {
+            "it needs the mode replicated-job"
+        } else if restart.is_none_or(|restart| restart.condition() != RestartCondition::None) {
+            "it needs the restart condition none, or a failing job would stop them again and again"
+        } else if volumes::of_slot(self.spec, 0).is_empty() {
+            "the job mounts no local volume with a fixed name"
+        } else {
+            return Ok(Some(limit));
+        };
+        Err(self.stop_volume_users.invalid(why))
+    }
+
+    fn check_backup(&self) -> Result<(), InvalidLabel> {
+        let reads_volume = volumes::of_slot(self.spec, 0).iter().any(|volume| volume.is_read_only);
+        if self.backup.checked()? == Some(true) && !reads_volume {
+            return Err(self
+                .backup
+                .invalid("mount the local volumes that the job saves as read-only"));
+        }
+        Ok(())
     }
 
     /// Whether a stop-first update prepares each new task before it stops the old one.

@@ -62,6 +62,8 @@ pub enum Since {
     Moves,
     /// `skep.v1.Workloads`.
     Workloads,
+    /// `skep.v1.LocalVolumes`.
+    Volumes,
 }
 
 impl Setting {

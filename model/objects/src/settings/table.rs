@@ -229,6 +229,23 @@ settings! {
         option: option("cron-suspend", "Schedule"),
         needs: Some(names::CRON),
     }
+    BACKUP = "skep.backup", backup: bool = parse::boolean {
+        help: "Count each good run as a backup of the volumes that the job mounts read-only",
+        form: Switch,
+        option: option("backup", "Schedule"),
+        needs: Some(names::CRON),
+        since: Since::Volumes,
+        validate: Some(|settings| settings.check_backup()),
+        without_skep: "may run on another node than their volumes, and save empty ones",
+    }
+    STOP_VOLUME_USERS = "skep.stop-volume-users", stop_volume_users: Duration = parse::duration {
+        help: "Stop the other tasks that use the job's volumes while it runs, for at most this time",
+        form: Named("DURATION"),
+        option: option("stop-volume-users", "Schedule"),
+        since: Since::Volumes,
+        validate: Some(|settings| settings.stop_limit().map(drop)),
+        without_skep: "run while other tasks use their volumes",
+    }
 }
 
 const fn option(long: &'static str, heading: &'static str) -> Option<CliOption> {

@@ -1,8 +1,9 @@
 //! Warns of services that may lose their local data, and of specs that probably do not mean what
 //! they say.
 
-use skep_objects::{sticky::may_lose_data, warnings::of_spec};
+use skep_objects::warnings::of_spec;
 use skep_proto::skep::ServiceChange;
+use skep_resources::data_warnings::DataWarnings;
 
 use crate::{Swarm, content::listed};
 
@@ -11,11 +12,13 @@ const WARNINGS_MAX: usize = 20;
 
 /// The warnings for the services that a deployment creates or changes.
 pub fn warnings(swarm: Swarm<'_>, changes: &[ServiceChange]) -> Vec<String> {
+    let data = DataWarnings::new(swarm.tables, changes.iter().flat_map(|change| &change.new));
     let of_change = |change: &ServiceChange| {
-        let warnings = change.new.iter().flat_map(of_spec);
+        let warnings =
+            change.new.iter().flat_map(|spec| [of_spec(spec), data.of_volumes(spec)].concat());
         warnings.map(|warning| format!("service {}: {warning}", change.name)).collect::<Vec<_>>()
     };
-    local_data(swarm, changes)
+    local_data(&data, changes)
         .into_iter()
         .chain(changes.iter().flat_map(of_change).take(WARNINGS_MAX))
         .collect()
@@ -23,13 +26,10 @@ pub fn warnings(swarm: Swarm<'_>, changes: &[ServiceChange]) -> Vec<String> {
 
 /// One warning for all services with local data that get new tasks, which may run on any of several
 /// nodes.
-fn local_data(swarm: Swarm<'_>, changes: &[ServiceChange]) -> Option<String> {
+fn local_data(data: &DataWarnings<'_>, changes: &[ServiceChange]) -> Option<String> {
     let may_move = |change: &&ServiceChange| {
         let old = change.old.as_ref().and_then(|old| old.task.as_ref());
-        change
-            .new
-            .as_ref()
-            .is_some_and(|new| old != new.task.as_ref() && may_lose_data(swarm.tables, new))
+        change.new.as_ref().is_some_and(|new| old != new.task.as_ref() && data.may_lose_data(new))
     };
     let names: Vec<String> =
         changes.iter().filter(may_move).map(|change| change.name.clone()).collect();

@@ -19,6 +19,7 @@ mod rollouts;
 mod samples;
 mod services;
 mod socket_mounts;
+mod volumes;
 mod workloads;
 
 use std::time::SystemTime;
@@ -76,6 +77,7 @@ const CHECKS: &[Check] = &[
     workloads::scheduled_jobs,
     workloads::autoscaling,
     workloads::specs,
+    volumes::volumes,
     socket_mounts::sockets,
     access::admin_sockets,
     access::withdrawn_exceptions,

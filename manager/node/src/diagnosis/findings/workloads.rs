@@ -15,7 +15,7 @@ use skep_proto::{
     skep::JobRunState,
     swarmkit::{Service, Task},
 };
-use skep_resources::job_schedule;
+use skep_resources::{data_warnings::DataWarnings, job_schedule};
 use skep_services::workloads::notes;
 use skep_shapes::words::capitalized;
 use skep_store::Tables;
@@ -37,12 +37,9 @@ fn of_services<F: IntoIterator<Item = Finding>>(
 pub fn sticky_slots(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let finding = |task: &Arc<Task>| {
-        let slot = notes::awaited_slot(tables, task)?;
+        let hints = notes::data_hints(tables, task)?;
         let why = task.status.as_ref().map(|status| &status.err).filter(|why| !why.is_empty())?;
-        let advice = format!(
-            "Bring the node back; or {}.",
-            notes::release_hints(tables, &slot).join("; or ")
-        );
+        let advice = format!("Bring the node back; or {}.", hints.join("; or "));
         let what = format!("sticky task {}: {why}", names::task(task));
         Some(
             Finding::new("sticky-slots", Severity::Warning, what, advice)
@@ -111,10 +108,13 @@ pub fn autoscaling(facts: &Facts<'_>) -> Vec<Finding> {
 
 /// Labels without effect, local data that may be left behind, and two writers on one volume.
 pub fn specs(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(data) = facts.tables.map(|tables| DataWarnings::new(tables, [])) else {
+        return Vec::new();
+    };
     let obeys_cronjobs = is_on(facts.cluster(), SWARM_CRONJOB_LABEL);
     of_services(facts, |tables, service| {
         let Some(spec) = &service.spec else { return Vec::new() };
-        let mut warnings = notes::warnings(tables, spec);
+        let mut warnings = notes::warnings(tables, &data, spec);
         if obeys_cronjobs
             && has_cronjob_labels(spec)
             && let Err(invalid) = Policy::of_cronjob(spec)

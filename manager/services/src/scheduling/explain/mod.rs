@@ -103,11 +103,11 @@ impl Explained<'_> {
             Some(at) => (self.waiting(task, at), at),
             None => (self.elsewhere(task), 0),
         };
-        if let Some(slot) =
-            workloads::notes::awaited_slot(self.tables, task).filter(|_| !status.err.is_empty())
+        if let Some(hints) =
+            workloads::notes::data_hints(self.tables, task).filter(|_| !status.err.is_empty())
         {
             reason.text.clone_from(&status.err);
-            reason.hints.extend(workloads::notes::release_hints(self.tables, &slot));
+            reason.hints.extend(hints);
         }
         if let Some(restart) = restart_of(self.tables, task) {
             reason = reason::after_failure(&restart, reason, self.now);
@@ -117,6 +117,9 @@ impl Explained<'_> {
             && let Some(text) = skep_resources::blocked::reason(self.tables, task)
         {
             reason = reason::Reason { text, hints: Vec::new() };
+        }
+        if is_alive(task) && skep_scheduler::data::is_waiting(task) {
+            reason = reason::Reason { text: status.err.clone(), hints: Vec::new() };
         }
         if predecessor(task).is_some() && is_alive(task) {
             reason.text.push_str("; the old task keeps running meanwhile");

@@ -8,6 +8,7 @@ mod images;
 mod preparing;
 mod revisions;
 mod sticky;
+mod volumes;
 
 use std::{sync::Arc, time::Duration};
 

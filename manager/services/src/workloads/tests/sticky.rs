@@ -20,7 +20,7 @@ fn places(world: &World) -> String {
 }
 
 /// A database on node1, which the scheduler would now avoid.
-async fn crowded(db: Wanted) -> World {
+pub async fn crowded(db: Wanted) -> World {
     let world = World::new().await;
     world.set_availability("node2", Availability::Pause).await;
     world.create("db", db).await;
@@ -29,7 +29,7 @@ async fn crowded(db: Wanted) -> World {
     world
 }
 
-async fn release(world: &World, slot: Option<u64>, to: &str) -> Result<usize, String> {
+pub async fn release(world: &World, slot: Option<u64>, to: &str) -> Result<usize, String> {
     let request = ReleaseSlotsRequest { service_name: "DB".into(), slot, to_node_id: to.into() };
     let released = world.workloads().release_slots(Request::new(request)).await;
     pass(10).await;

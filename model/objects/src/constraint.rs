@@ -7,8 +7,13 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use skep_objects::quote::{bare, shown};
-use skep_proto::{pairing::placement_role, role_constraint::Form, swarmkit::Node};
+use skep_proto::{
+    pairing::placement_role,
+    role_constraint::Form,
+    swarmkit::{Node, TaskSpec},
+};
+
+use crate::quote::{bare, shown};
 
 /// Prefix of labels that an operator set on a node.
 pub const NODE_LABELS: &str = "node.labels.";
@@ -225,6 +230,12 @@ impl std::fmt::Display for Constraint {
 pub struct Constraints(Vec<Constraint>);
 
 impl Constraints {
+    /// Those of a task's spec. Invalid ones, which no manager accepts, allow every node.
+    pub fn of(spec: &TaskSpec) -> Constraints {
+        let parsed = spec.placement.as_ref().map(|own| Constraints::parse(&own.constraints));
+        parsed.and_then(Result::ok).unwrap_or_default()
+    }
+
     /// Parses the constraints of a spec. Unknown keys are valid, but match no node.
     pub fn parse(texts: &[String]) -> Result<Constraints, ConstraintError> {
         texts.iter().map(|text| Constraint::parse(text)).collect::<Result<_, _>>().map(Constraints)

@@ -1,0 +1,182 @@
+//! `skep volume import`.
+
+use std::{
+    fs::File,
+    io::{self, Cursor, IsTerminal as _, Read},
+    path::PathBuf,
+};
+
+use flate2::read::MultiGzDecoder;
+use futures::{StreamExt as _, stream};
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+    session::Session,
+};
+use skep_ctl_operations::wait::WaitOptions;
+use skep_proto::skep::{ImportVolumeRequest, UploadVolumeRequest, VolumeOperation};
+use tokio::sync::{mpsc, oneshot};
+
+use super::{
+    NodeOption,
+    follow::{downtime, until_done},
+    slow_request,
+};
+
+const PART_BYTES: u64 = 256 << 10;
+const QUEUED_PARTS: usize = 4;
+const GZIP: &[u8] = b"\x1f\x8b";
+/// The first bytes of other compressed files, with their programs.
+const OTHER_COMPRESSIONS: [(&[u8], &str); 3] =
+    [(b"\xfd7zXZ", "xz"), (b"\x28\xb5\x2f\xfd", "zstd"), (b"BZh91AY", "bzip2")];
+
+type Input = Box<dyn Read + Send>;
+
+/// Fill a volume from a tar archive, and pin it
+///
+/// The volume changes in one step, after the whole archive has arrived.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  skep volume import --node node-2 shop_db db.tar\n  skep volume import --replace --stop shop_db < db.tar.gz"
+)]
+pub struct Import {
+    #[command(flatten)]
+    node: NodeOption,
+    /// Delete the data that the volume has
+    #[arg(long)]
+    replace: bool,
+    /// Restart the tasks that use the volume
+    #[arg(long)]
+    stop: bool,
+    /// Only check the request; the archive is not sent
+    #[arg(long)]
+    dry_run: bool,
+    /// Suppress progress output
+    #[arg(short, long)]
+    quiet: bool,
+    /// Name of the volume
+    volume: String,
+    /// Archive, plain or compressed with gzip; '-' for standard input
+    #[arg(default_value = "-")]
+    file: PathBuf,
+}
+
+impl Import {
+    pub(super) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let Session { connection, output } = &mut session;
+        let input = self.open()?;
+        let mut operation = self.start(connection, self.node.id(connection).await?, None).await?;
+        if !self.dry_run {
+            let transfer_id = self.upload(connection, &operation.node_id, input).await?;
+            let started = self.start(connection, operation.node_id, Some(transfer_id)).await?;
+            operation =
+                until_done(connection, &started, &WaitOptions::until_converged(self.quiet)).await?;
+        }
+        let verb = if self.dry_run { "would be imported" } else { "imported" };
+        output.line(one_line(&format!(
+            "{} {verb} on {}{}",
+            self.volume,
+            operation.hostname,
+            downtime(&operation)
+        )))
+    }
+
+    /// Without an upload, this only checks the import.
+    async fn start(
+        &self,
+        connection: &Connection,
+        node_id: String,
+        upload: Option<u64>,
+    ) -> Result<VolumeOperation, Failure> {
+        let Import { replace, stop, .. } = *self;
+        let request = ImportVolumeRequest {
+            name: self.volume.clone(),
+            node_id,
+            transfer_id: upload.unwrap_or(0),
+            replace,
+            stop,
+            dry_run: upload.is_none(),
+        };
+        let reply = connection.volumes().import_volume(slow_request(connection, request)).await;
+        Ok(reply
+            .map_err(Failure::call(format!("import {}", self.volume)))?
+            .into_inner()
+            .operations
+            .pop()
+            .unwrap_or_default())
+    }
+
+    fn open(&self) -> Result<Input, Failure> {
+        if self.file.as_os_str() != "-" {
+            return Ok(Box::new(File::open(&self.file).map_err(|error| self.unreadable(error))?));
+        }
+        if io::stdin().is_terminal() && !self.dry_run {
+            return Err(Failure::Usage("name an archive, or redirect the input".into()));
+        }
+        Ok(Box::new(io::stdin()))
+    }
+
+    async fn upload(
+        &self,
+        connection: &Connection,
+        node_id: &str,
+        input: Input,
+    ) -> Result<u64, Failure> {
+        let ((queue, mut queued), (failure, mut failed)) =
+            (mpsc::channel(QUEUED_PARTS), oneshot::channel());
+        // An error is sent before the stream ends, and so before the reply comes.
+        std::thread::spawn(move || read(input, &queue).map_err(|error| failure.send(error)));
+        let first = UploadVolumeRequest {
+            name: self.volume.clone(),
+            node_id: node_id.to_owned(),
+            ..Default::default()
+        };
+        let parts =
+            stream::iter([first]).chain(stream::poll_fn(move |context| queued.poll_recv(context)));
+        let reply = connection.volumes().upload_volume(parts).await;
+        if let Ok(error) = failed.try_recv() {
+            return Err(self.unreadable(error));
+        }
+        Ok(reply
+            .map_err(Failure::call(format!("import {}", self.volume)))?
+            .into_inner()
+            .transfer_id)
+    }
+
+    fn unreadable(&self, source: io::Error) -> Failure {
+        let what = if self.file.as_os_str() == "-" {
+            "standard input".into()
+        } else {
+            self.file.display().to_string()
+        };
+        Failure::Input { what, source }
+    }
+}
+
+fn read(mut input: Input, queue: &mpsc::Sender<UploadVolumeRequest>) -> io::Result<()> {
+    let start = read_part(&mut input)?;
+    if let Some((_, program)) =
+        OTHER_COMPRESSIONS.iter().find(|(magic, _)| start.starts_with(magic))
+    {
+        return Err(io::Error::other(format!("it is compressed; pipe it through '{program} -dc'")));
+    }
+    let is_gzip = start.starts_with(GZIP);
+    let whole = Cursor::new(start).chain(input);
+    let mut input: Input =
+        if is_gzip { Box::new(MultiGzDecoder::new(whole)) } else { Box::new(whole) };
+    loop {
+        let data = read_part(&mut input)?;
+        if data.is_empty()
+            || queue
+                .blocking_send(UploadVolumeRequest { data: data.into(), ..Default::default() })
+                .is_err()
+        {
+            return Ok(());
+        }
+    }
+}
+
+fn read_part(input: &mut Input) -> io::Result<Vec<u8>> {
+    let mut part = Vec::with_capacity(PART_BYTES as usize);
+    input.take(PART_BYTES).read_to_end(&mut part).map(|_| part)
+}

@@ -1,0 +1,147 @@
+//! `skep volume ls` and `inspect`.
+
+use serde_json::{Value, json};
+use skep_ctl_base::{
+    connect::Connection,
+    errors::Failure,
+    name_arg::NameArg,
+    order::natural,
+    output::{Column, InspectOptions, ListOptions, bytes, column},
+    resolve::resolve_node,
+    session::Session,
+};
+use skep_proto::{
+    prost_types::Timestamp,
+    skep::{ListLocalVolumesRequest, ListLocalVolumesResponse, LocalVolume},
+};
+use skep_shapes::time::ago;
+
+use super::{follow::progress, warn};
+
+const COLUMNS: &[Column] = &[
+    column("Name", "NAME"),
+    column("Node", "NODE"),
+    column("Size", "SIZE"),
+    column("Pinned", "PINNED"),
+    column("UsedBy", "USED BY"),
+    column("LastBackup", "LAST BACKUP"),
+    column("Status", "STATUS"),
+];
+
+/// List the local volumes of all nodes
+#[derive(Debug, clap::Args)]
+pub struct List {
+    /// Only the volumes of this node
+    #[arg(long, value_name = "NODE", add = NameArg::NODE)]
+    node: Option<String>,
+    #[command(flatten)]
+    options: ListOptions,
+    /// Only the volumes with these names
+    volumes: Vec<String>,
+}
+
+/// Show the details of volumes, on each node that has them
+#[derive(Debug, clap::Args)]
+pub struct Inspect {
+    #[command(flatten)]
+    options: InspectOptions,
+    /// Names of the volumes
+    #[arg(required = true)]
+    volumes: Vec<String>,
+}
+
+impl List {
+    pub(super) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let ListLocalVolumesResponse { mut volumes, warnings } =
+            list(&session.connection, &self.volumes).await?;
+        if let Some(given) = &self.node {
+            let node = resolve_node(&session.connection, given).await?;
+            volumes.retain(|volume| volume.node_id == node.id);
+        }
+        session.output.list(COLUMNS, &Vec::from_iter(volumes.iter().map(row)), &self.options)?;
+        warnings.iter().for_each(|text| warn(text));
+        Ok(())
+    }
+}
+
+impl Inspect {
+    pub(super) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let volumes = list(&session.connection, &self.volumes).await?.volumes;
+        session.output.inspect(&Vec::from_iter(volumes.iter().map(details)), &self.options)?;
+        match self
+            .volumes
+            .into_iter()
+            .find(|name| !volumes.iter().any(|volume| volume.name == *name))
+        {
+            Some(name) => Err(Failure::NotFound { noun: "volume", name }),
+            None => Ok(()),
+        }
+    }
+}
+
+async fn list(
+    connection: &Connection,
+    names: &[String],
+) -> Result<ListLocalVolumesResponse, Failure> {
+    let request = connection.request(ListLocalVolumesRequest { names: names.to_vec() });
+    let mut reply = connection
+        .volumes()
+        .list_local_volumes(request)
+        .await
+        .map_err(Failure::call("list volumes"))?
+        .into_inner();
+    reply.volumes.sort_by_cached_key(|volume| [natural(&volume.name), natural(&volume.hostname)]);
+    Ok(reply)
+}
+
+fn row(volume: &LocalVolume) -> Value {
+    let without_backup = if volume.backup_names.is_empty() { "" } else { "never" };
+    json!({
+        "ID": volume.name,
+        "Name": volume.name,
+        "Node": volume.hostname,
+        "Size": volume.size_bytes.map(bytes).unwrap_or_default(),
+        "Pinned": if volume.pin.is_some() { "yes" } else { "no" },
+        "UsedBy": volume.service_names.join(", "),
+        "LastBackup": volume.last_backup_at.as_ref().map_or(without_backup.to_owned(), ago),
+        "Status": status(volume),
+    })
+}
+
+fn status(volume: &LocalVolume) -> String {
+    if let Some(operation) = volume.operation.as_ref().filter(|operation| !operation.has_ended()) {
+        return format!("{}: {}", operation.kind().word(), progress(operation));
+    }
+    volume.status().to_owned()
+}
+
+fn details(volume: &LocalVolume) -> Value {
+    let time = |at: Option<Timestamp>| at.map(|at| at.to_string());
+    let operation = volume.operation.as_ref().map(|operation| {
+        json!({
+            "Kind": operation.kind().word(),
+            "Phase": operation.phase().word(),
+            "From": operation.hostname,
+            "To": operation.to_hostname,
+            "SizeBytes": operation.size_bytes,
+            "CopiedBytes": operation.copied_bytes,
+            "Message": operation.message,
+            "CreatedAt": time(operation.created_at),
+            "StoppedAt": time(operation.stopped_at),
+            "RestartedAt": time(operation.restarted_at),
+        })
+    });
+    json!({
+        "Name": volume.name,
+        "NodeID": volume.node_id,
+        "Node": volume.hostname,
+        "SizeBytes": volume.size_bytes,
+        "Pinned": volume.pin.is_some(),
+        "PinnedBy": volume.pin.as_ref().map_or("", |pin| &pin.service_name),
+        "UsedBy": volume.service_names,
+        "BackupJobs": volume.backup_names,
+        "LastBackupAt": time(volume.last_backup_at),
+        "Status": status(volume),
+        "LastOperation": operation,
+    })
+}

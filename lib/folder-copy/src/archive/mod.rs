@@ -1,0 +1,19 @@
+//! Folders as tar archives in the pax format, as GNU tar has them with `--xattrs` and `--sparse`.
+//!
+//! The `tar` crate reads and writes the headers. Its reader of whole archives knows neither these
+//! sparse files nor attributes with a line feed, and accepts an archive that was cut off.
+
+mod pack;
+mod pax;
+mod unpack;
+
+pub use self::{pack::pack, unpack::unpack};
+
+const BLOCK_BYTES: usize = 512;
+/// The most parts with data that the map of a sparse file has.
+const EXTENTS_MAX: usize = 1 << 20;
+
+/// The zeros that fill the last block of this many bytes.
+fn padding(length: u64) -> usize {
+    (length.wrapping_neg() % BLOCK_BYTES as u64) as usize
+}

@@ -1,0 +1,181 @@
+//! The engine's calls for volumes and their containers.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use axum::extract::Request;
+use futures::StreamExt as _;
+use http::{Method, StatusCode};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::{Value, json};
+use skep_docker::server::{
+    engine::{Engine, get, post},
+    error::ApiError,
+};
+use tonic::Status;
+
+use crate::socket_mounts::TASK_LABEL;
+
+/// A slow disk needs this long to remove millions of files.
+const TIMEOUT: Duration = Duration::from_secs(600);
+
+pub type Labels = BTreeMap<String, String>;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Volume {
+    pub name: String,
+    pub driver: String,
+    mountpoint: PathBuf,
+    pub labels: Option<Labels>,
+    options: Option<Labels>,
+}
+
+impl Volume {
+    /// The folder with the data.
+    pub fn folder(&self) -> Result<&Path, Status> {
+        let why =
+            if self.driver != "local" || self.options.as_ref().is_some_and(|all| !all.is_empty()) {
+                "has a driver or its options, so its data is not in the engine's folder"
+            } else if !self.mountpoint.is_dir() {
+                "is in a folder that skepd cannot read; run skepd as root on the host"
+            } else {
+                return Ok(&self.mountpoint);
+            };
+        Err(Status::failed_precondition(format!("volume {} {why}", self.name)))
+    }
+
+    /// Whether the data is on this machine.
+    pub fn is_local(&self) -> bool {
+        let kind = self.options.as_ref().and_then(|options| options.get("type"));
+        self.driver == "local"
+            && !kind.is_some_and(|kind| skep_proto::local_data::is_shared_type(kind))
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Container {
+    pub id: String,
+    names: Option<Vec<String>>,
+    state: String,
+    labels: Option<Labels>,
+}
+
+impl Container {
+    pub fn name(&self) -> &str {
+        self.names.iter().flatten().next().map_or(&self.id, |name| name.trim_start_matches('/'))
+    }
+
+    pub fn is_running(&self) -> bool {
+        matches!(self.state.as_str(), "running" | "paused" | "restarting")
+    }
+
+    pub fn is_task(&self) -> bool {
+        self.labels.as_ref().is_some_and(|labels| labels.contains_key(TASK_LABEL))
+    }
+}
+
+pub struct Docker(pub Engine);
+
+impl Docker {
+    pub async fn volumes(&self) -> Result<Vec<Volume>, Status> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct List {
+            volumes: Option<Vec<Volume>>,
+        }
+        Ok(self.read::<List>(get("/volumes")).await?.volumes.unwrap_or_default())
+    }
+
+    pub async fn volume(&self, name: &str) -> Result<Option<Volume>, Status> {
+        match self.read(get(&format!("/volumes/{name}"))).await {
+            Err(status) if status.code() == tonic::Code::NotFound => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Returns the volume of this name if there is one.
+    pub async fn create(&self, name: &str, labels: &Labels) -> Result<Volume, Status> {
+        self.read(post(
+            "/volumes/create",
+            &json!({ "Name": name, "Driver": "local", "Labels": labels }),
+        ))
+        .await
+    }
+
+    /// All containers that mount the volume.
+    pub async fn containers(&self, name: &str) -> Result<Vec<Container>, Status> {
+        let filters = encoded(&json!({ "volume": [name] }).to_string());
+        self.read(get(&format!("/containers/json?all=1&filters={filters}"))).await
+    }
+
+    /// Removes a volume or a container, never by force.
+    pub async fn delete(&self, path: &str) -> Result<(), Status> {
+        let mut request = get(path);
+        *request.method_mut() = Method::DELETE;
+        match self.0.call(request, TIMEOUT).await {
+            Err(error) if error.status() != StatusCode::NOT_FOUND => Err(failed(error)),
+            _ => Ok(()),
+        }
+    }
+
+    pub async fn info(&self) -> Result<Value, Status> {
+        self.read(get("/info")).await
+    }
+
+    /// Pulls an image, unless the engine has it.
+    pub async fn pull(&self, image: &str, registry_auth: &str) -> Result<(), Status> {
+        let inspect = || self.read::<Value>(get(&format!("/images/{}/json", encoded(image))));
+        if inspect().await.is_ok() {
+            return Ok(());
+        }
+        // Without a tag, the engine would pull all tags.
+        let has_version = image.rsplit('/').next().is_some_and(|name| name.contains(':'));
+        let tag = if has_version { "" } else { "&tag=latest" };
+        let mut request = get(&format!("/images/create?fromImage={}{tag}", encoded(image)));
+        *request.method_mut() = Method::POST;
+        if let Ok(value) = registry_auth.parse() {
+            request.headers_mut().insert("x-registry-auth", value);
+        }
+        let mut progress =
+            self.0.pass(request).await.map_err(failed)?.into_body().into_data_stream();
+        let mut last = Value::Null;
+        while let Some(Ok(lines)) = progress.next().await {
+            last = serde_json::Deserializer::from_slice(&lines)
+                .into_iter()
+                .map_while(Result::ok)
+                .last()
+                .unwrap_or(last);
+        }
+        let why =
+            last["error"].as_str().or(last["message"].as_str()).unwrap_or("the pull broke off");
+        inspect()
+            .await
+            .map(drop)
+            .map_err(|_| Status::failed_precondition(format!("cannot pull {image}: {why}")))
+    }
+
+    async fn read<T: DeserializeOwned>(&self, request: Request) -> Result<T, Status> {
+        let json = self.0.call(request, TIMEOUT).await.map_err(failed)?;
+        serde_json::from_slice(&json).map_err(|error| Status::internal(error.to_string()))
+    }
+}
+
+fn encoded(text: &str) -> String {
+    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
+}
+
+fn failed(error: ApiError) -> Status {
+    match error.status() {
+        StatusCode::NOT_FOUND => Status::not_found(error.to_string()),
+        StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE => {
+            Status::unavailable(error.to_string())
+        }
+        _ => Status::failed_precondition(error.to_string()),
+    }
+}

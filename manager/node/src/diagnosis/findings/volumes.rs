@@ -1,0 +1,169 @@
+//! Volumes whose data is split, missing or not backed up, and operations on them.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use skep_cron::Policy;
+use skep_diagnosis::{
+    Finding, Severity,
+    finding::{command, shortened},
+};
+use skep_input::duration::duration_text;
+use skep_objects::{autoscale::replicas, containers::service, service::is_global};
+use skep_proto::{
+    local_data::needs_local_data,
+    skep::{LocalVolume, local_volume::State, volume_operation::Phase},
+    swarmkit::Service,
+};
+use skep_shapes::words::capitalized;
+use skep_store::Tables;
+use skep_volumes::listing;
+
+use super::{Facts, rollouts::LISTED_MAX};
+
+/// A failed operation is reported for this long.
+const FAILURE_SECONDS: i64 = 24 * 60 * 60;
+
+pub fn volumes(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some((tables, samples)) = facts.tables.zip(facts.samples) else { return Vec::new() };
+    let now = facts.now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
+    let mut found = Vec::new();
+    for copies in listing::all(tables, samples).chunk_by(|one, next| one.name == next.name) {
+        let names = std::collections::BTreeSet::from_iter(
+            copies.iter().flat_map(|copy| &copy.service_names),
+        );
+        let users: Vec<&Service> =
+            names.into_iter().filter_map(|name| service(tables, name)).collect();
+        let of_copies = copies.iter().flat_map(|copy| {
+            [
+                misplaced(tables, copy),
+                missing(copy),
+                backup(tables, copy, now),
+                operation(copy, now),
+            ]
+        });
+        let own = split(copies, &users).into_iter().chain(of_copies.flatten());
+        found.extend(own.map(|finding| finding.objects(users.iter().map(|user| &user.id))));
+    }
+    found.sort_by_key(|finding| finding.severity);
+    found.truncate(LISTED_MAX);
+    found
+}
+
+/// A volume that a single task writes to, and that has data on several nodes.
+fn split(copies: &[LocalVolume], users: &[&Service]) -> Option<Finding> {
+    let has_several =
+        |user: &&Service| is_global(user) || user.spec.as_ref().and_then(replicas) > Some(1);
+    let keeps_data =
+        |user: &&Service| user.spec.as_ref().and_then(replicas).is_some() && needs_local_data(user);
+    let counts =
+        |copy: &&LocalVolume| !copy.is_old && (copy.pin.is_some() || copy.size_bytes != Some(0));
+    let with_data: Vec<&LocalVolume> = copies.iter().filter(counts).collect();
+    // Several services may have a volume each under one name.
+    let is_intended = |copy: &&LocalVolume| copy.pin.is_some() && !copy.service_names.is_empty();
+    if with_data.len() < 2
+        || with_data.iter().all(is_intended)
+        || users.iter().any(has_several)
+        || !users.iter().any(keeps_data)
+    {
+        return None;
+    }
+    let (name, hosts) =
+        (&copies.first()?.name, Vec::from_iter(with_data.iter().map(|copy| &copy.hostname)));
+    let what = format!("volume {name} is on {}, so its data may be split", shortened(&hosts));
+    let advice = "A task that changes its node starts with the volume there. Find out which one has the right data, \
+                  pin that one with 'skep volume pin', and remove the others with 'skep volume rm':";
+    Some(
+        Finding::new("volume-split", Severity::Warning, what, advice)
+            .commands([command(["skep", "volume", "ls", name])]),
+    )
+}
+
+/// Tasks that started before the volume was pinned on another node.
+fn misplaced(tables: &Tables, volume: &LocalVolume) -> Option<Finding> {
+    let LocalVolume { name, hostname, service_names, pin: None, .. } = volume else { return None };
+    let user = service_names
+        .iter()
+        .find(|user| service(tables, user).is_some_and(|user| !is_global(user)))?;
+    skep_resources::volumes::is_pinned(tables, name).then(|| {
+        let what =
+            format!("{user} uses volume {name} on {hostname}, which is pinned on another node");
+        Finding::new(
+            "volume-split",
+            Severity::Warning,
+            what,
+            "Its next task follows the pin. To keep it with this data:",
+        )
+        .commands([command([
+            "skep",
+            "volume",
+            "pin",
+            "--add",
+            "--node",
+            &volume.node_id,
+            name,
+        ])])
+    })
+}
+
+fn missing(volume: &LocalVolume) -> Option<Finding> {
+    let LocalVolume { name, hostname, .. } = volume;
+    (volume.state() == State::Missing && !volume.service_names.is_empty()).then(|| {
+        let what = format!("volume {name} is pinned on {hostname}, but does not exist there");
+        Finding::new(
+            "volume-missing",
+            Severity::Warning,
+            what,
+            "The next task gets an empty volume. If it had data, restore that first.",
+        )
+    })
+}
+
+/// A backup is overdue when two due times have passed since the last good run.
+fn backup(tables: &Tables, volume: &LocalVolume, now: i64) -> Option<Finding> {
+    let (LocalVolume { name, hostname, last_backup_at, .. }, first_job) =
+        (volume, volume.backup_names.first()?);
+    let second_due_time = |job: &String| {
+        let job = service(tables, job)?;
+        let (schedule, since) =
+            (Policy::of(job)?.schedule, last_backup_at.or(job.meta?.created_at)?);
+        schedule.next(schedule.next(since.seconds)?)
+    };
+    let what = match last_backup_at {
+        Some(at) => {
+            let age = Duration::from_secs(now.abs_diff(at.seconds).div_ceil(60) * 60);
+            format!("the last backup of volume {name} on {hostname} is {} old", duration_text(age))
+        }
+        None => format!("volume {name} on {hostname} has no backup yet"),
+    };
+    if volume.backup_names.iter().filter_map(second_due_time).min().is_some_and(|due| due >= now) {
+        return Some(Finding::fine("volume-backup", what));
+    }
+    let finding = Finding::new(
+        "volume-backup",
+        Severity::Problem,
+        what,
+        "Its job fails, waits or is suspended:",
+    );
+    Some(finding.commands([command(["skep", "service", "runs", first_job])]))
+}
+
+fn operation(volume: &LocalVolume, now: i64) -> Option<Finding> {
+    let (operation, name) = (volume.operation.as_ref()?, &volume.name);
+    let finding = |what: String, advice: String| {
+        Finding::new("volume-operation", Severity::Warning, what, advice)
+    };
+    if let Some(lock) = &volume.pin.as_ref()?.lock {
+        let what = format!("the tasks of volume {name} are stopped for {}", lock.purpose);
+        return Some(
+            finding(what, "They start again by themselves. To start them now:".into())
+                .commands([command(["skep", "volume", "cancel", name])]),
+        );
+    }
+    let is_recent = now.saturating_sub(operation.created_at?.seconds) < FAILURE_SECONDS;
+    (operation.phase() == Phase::Failed && is_recent).then(|| {
+        finding(
+            format!("volume {name}: {} has failed", operation.purpose()),
+            format!("{}.", capitalized(&operation.message)),
+        )
+    })
+}

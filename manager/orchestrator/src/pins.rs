@@ -1,0 +1,82 @@
+//! Changes the pin of a volume, together with the sticky slots and the tasks that depend on it.
+
+use std::sync::Arc;
+
+use skep_objects::{
+    names,
+    task::{id, is_alive, state},
+    volumes::{mounts_any, of_slot, other_data},
+};
+use skep_proto::{
+    ids::NodeId,
+    skep::{StickySlot, VolumePin},
+    sticky::{pin as set_label, pinned_node},
+    swarmkit::{Service, Task, TaskState},
+};
+use skep_resources::{ReadError, RecordError, Typed as _, sticky, volumes};
+use skep_scheduler::data;
+use skep_store::{Tables, Tx};
+
+/// Moves a pin to another node, or removes it. It has no lock afterwards. The caller must then call
+/// [`update_waiting_tasks`].
+pub fn relocate(tx: &mut Tx, pin: &VolumePin, to: Option<NodeId>) -> Result<(), RecordError> {
+    skep_resources::delete::<VolumePin>(tx, &pin.key())?;
+    if let Some(to) = to {
+        let new = volumes::new_pin(tx, &pin.name, to.as_str());
+        volumes::add_pin(
+            tx,
+            &VolumePin { service_name: pin.service_name.clone(), slot: pin.slot, ..new },
+        )?;
+    }
+    let slots = dependent_slots(tx, pin, to)?;
+    slots.iter().try_for_each(|record| sticky::set(tx, &record.service_name, record.slot, to))
+}
+
+/// The sticky slots that follow a pin. A slot with other local data is not released with it.
+fn dependent_slots(
+    tables: &Tables,
+    pin: &VolumePin,
+    to: Option<NodeId>,
+) -> Result<Vec<StickySlot>, ReadError> {
+    let mut slots = Vec::new();
+    if data::has_removed_owner(tables, pin) {
+        slots.extend(sticky::get(tables, &pin.service_name, pin.slot)?);
+    }
+    for service in tables.all::<Service>() {
+        let Some(spec) = &service.spec else { continue };
+        if to.is_none() && other_data(spec.task.as_deref()).is_some() {
+            continue;
+        }
+        for slot in sticky::slots(tables, names::service(service)) {
+            if of_slot(spec, slot).iter().any(|volume| volume.name == pin.name) {
+                slots.extend(sticky::get(tables, names::service(service), slot)?);
+            }
+        }
+    }
+    slots.retain(|record| record.node_id == pin.node_id);
+    Ok(slots)
+}
+
+/// Has the scheduler look again at the unassigned tasks that mount these volumes, after a change of
+/// their pins or locks.
+pub fn update_waiting_tasks(tx: &mut Tx, names: &[String]) -> Result<(), RecordError> {
+    let waits = |task: &&Arc<Task>| {
+        state(task) <= TaskState::Pending as i32 && is_alive(task) && mounts_any(task, names)
+    };
+    let waiting: Vec<Arc<Task>> = tx.all::<Task>().filter(waits).cloned().collect();
+    for old in waiting {
+        let (Some(id), Some(service)) = (id(&old), tx.get_text::<Service>(&old.service_id)) else {
+            continue;
+        };
+        let mut task = Task::clone(&old);
+        set_label(&mut task, None);
+        let node = data::node_for(tx, service, &task).ok().flatten();
+        if node != pinned_node(&old) || data::is_waiting(&old) {
+            tx.modify::<Task>(&id, |task| {
+                set_label(task, node);
+                task.status.get_or_insert_default().err.clear();
+            })?;
+        }
+    }
+    Ok(())
+}

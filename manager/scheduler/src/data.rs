@@ -1,0 +1,250 @@
+//! Where a task must run because of its data: on the node of its sticky slot, and of its pinned
+//! volumes. Tasks of global services come with their nodes, and only obey locks.
+
+use std::sync::Arc;
+
+use skep_objects::{
+    constraint::Constraints,
+    settings::ServiceSettings,
+    sticky::is_sticky,
+    task::{created_at, is_of_job},
+    volumes::{Mounted, of_task, service_name},
+};
+use skep_proto::{
+    ids::NodeId,
+    skep::{StickySlot, VolumeCopy, VolumePin},
+    sticky::pinned_node,
+    swarmkit::{Node, Service, Task},
+};
+use skep_resources::{ReadError, RecordError, sticky, volumes};
+use skep_store::{By, Tables, Tx};
+
+/// The beginning of the status of a task whose slot or volume has an unreadable record.
+pub const NODE_UNKNOWN: &str = "the node that has its data is unknown";
+/// The beginning of the status of a task that waits for another reason in [`DataWait`].
+const WAITING: &str = "waiting for its volume";
+
+/// Why a task gets no node.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DataWait {
+    /// A record cannot be read.
+    #[error("{NODE_UNKNOWN}: {0}")]
+    Unreadable(#[from] ReadError),
+    /// Its data is on several nodes.
+    #[error(
+        "{WAITING} {}, which is pinned on {}, apart from its other data; see 'skep volume move', or \
+         'skep volume pin --add' for a second volume of that name", .0.name, .0.hostname
+    )]
+    Apart(Box<VolumePin>),
+    /// A backup must not run on an empty volume.
+    #[error(
+        "{WAITING} {0}, which is on no node or on several; name the node with 'skep volume pin'"
+    )]
+    NotPinned(String),
+    /// An operation has locked the volume.
+    #[error("{WAITING} {name}, which is locked for {purpose}")]
+    Locked {
+        /// The volume.
+        name: String,
+        /// The operation.
+        purpose: String,
+    },
+    /// The task is of a job that needs its volumes on this node for itself.
+    #[error("{WAITING}s, whose other users are stopped first")]
+    InUse(NodeId),
+}
+
+/// Whether the status of the task is a [`DataWait`].
+pub fn is_waiting(task: &Task) -> bool {
+    let error = task.status.as_ref().map_or("", |status| &status.err);
+    [NODE_UNKNOWN, WAITING].iter().any(|cause| error.starts_with(cause))
+}
+
+/// The only node that a new task may get; `None` if any will do. A node that its label names
+/// already is kept where that is possible.
+pub fn node_for(
+    tables: &Tables,
+    service: &Service,
+    task: &Task,
+) -> Result<Option<NodeId>, DataWait> {
+    let (mounted, is_sticky, labelled) =
+        (of_task(task), is_sticky(tables, service), pinned_node(task));
+    if !task.node_id.is_empty() || mounted.is_empty() && !is_sticky {
+        return Ok(labelled);
+    }
+    let record = match sticky::get(tables, service_name(task), task.slot) {
+        Err(_) if labelled.is_some() || !is_sticky => None,
+        record => record?,
+    };
+    let slot = DataOfSlot { tables, task, mounted, is_sticky, record };
+    if let Some(recorded) = slot.recorded_node().filter(|_| is_sticky) {
+        return slot.check_pins(labelled.unwrap_or(recorded)).map(Some);
+    }
+    let candidates = slot.common_pins(&ServiceSettings::of_service(service))?;
+    Ok(slot.choose(candidates).or(labelled).or_else(|| slot.first_node()))
+}
+
+/// Checks that no lock keeps the task from its volumes on this node.
+pub fn check_locks(
+    tables: &Tables,
+    service: &Service,
+    task: &Task,
+    node: NodeId,
+) -> Result<(), DataWait> {
+    let mounted = of_task(task);
+    let mut needs_lock = !mounted.is_empty()
+        && ServiceSettings::of_service(service).stop_limit().is_ok_and(|limit| limit.is_some());
+    for Mounted { name, .. } in mounted {
+        match volumes::pin(tables, &name, node.as_str())?.and_then(|pin| pin.lock) {
+            Some(lock) if lock.job_id == service.id => needs_lock = false,
+            Some(lock) => return Err(DataWait::Locked { name, purpose: lock.purpose }),
+            None => {}
+        }
+    }
+    if needs_lock { Err(DataWait::InUse(node)) } else { Ok(()) }
+}
+
+/// Records where the data of a task is, in the transaction that assigns it.
+pub(crate) fn record(
+    tx: &mut Tx,
+    service: &Service,
+    task: &Task,
+    node: NodeId,
+) -> Result<(), RecordError> {
+    if is_sticky(tx, service) {
+        // An unreadable record stays as it is. The task's label names the node.
+        if sticky::get(tx, service_name(task), task.slot).is_ok() {
+            sticky::set(tx, service_name(task), task.slot, Some(node))?;
+        }
+        volumes::pin_for_task(tx, task, node.as_str())?;
+    }
+    of_task(task).into_iter().try_for_each(|Mounted { name, .. }| {
+        volumes::record_copy(tx, &VolumeCopy { name, node_id: node.to_string(), is_old: false })
+    })
+}
+
+struct DataOfSlot<'a> {
+    tables: &'a Tables,
+    task: &'a Task,
+    mounted: Vec<Mounted>,
+    is_sticky: bool,
+    record: Option<StickySlot>,
+}
+
+impl DataOfSlot<'_> {
+    fn recorded_node(&self) -> Option<NodeId> {
+        self.record.as_ref()?.node_id.parse().ok()
+    }
+
+    /// The position of the slot in its service, from 0.
+    fn index(&self) -> usize {
+        self.task.slot.saturating_sub((!is_of_job(self.task)).into()) as usize
+    }
+
+    fn check_pins(&self, node: NodeId) -> Result<NodeId, DataWait> {
+        for Mounted { name, .. } in &self.mounted {
+            if !volumes::is_pinned_on(self.tables, name, node.as_str())
+                && let Some(pin) = self.binding_pins(name)?.pop()
+            {
+                return Err(DataWait::Apart(pin.into()));
+            }
+        }
+        Ok(node)
+    }
+
+    /// The pins of a volume that the slot must choose from. There are none for a further replica
+    /// of the sticky service that has pinned it, or of its successor: that gets its own volume.
+    fn binding_pins(&self, name: &str) -> Result<Vec<VolumePin>, ReadError> {
+        let is_own =
+            |pin: &VolumePin| pin.service_name.eq_ignore_ascii_case(service_name(self.task));
+        if self.is_sticky
+            && skep_resources::list(self.tables, &[name]).flatten().any(|pin| is_own(&pin))
+        {
+            return Ok(Vec::new());
+        }
+        let pins = volumes::pins(self.tables, name)?;
+        let is_successor =
+            self.is_sticky && pins.iter().all(|pin| has_removed_owner(self.tables, pin));
+        Ok(if is_successor && self.index() >= pins.len() { Vec::new() } else { pins })
+    }
+
+    /// A pin for each node that has all pinned volumes, and those that a backup needs.
+    fn common_pins(&self, settings: &ServiceSettings<'_>) -> Result<Vec<VolumePin>, DataWait> {
+        let mut common: Vec<VolumePin> = Vec::new();
+        for Mounted { name, is_read_only } in &self.mounted {
+            let mut pins = self.binding_pins(name)?;
+            if pins.is_empty() && *is_read_only && settings.backup.get() == Some(true) {
+                let node =
+                    self.only_holder(name).ok_or_else(|| DataWait::NotPinned(name.clone()))?;
+                pins.push(volumes::new_pin(self.tables, name, node.as_str()));
+            }
+            let Some(first) = pins.first() else { continue };
+            if common.is_empty() {
+                common = pins;
+                continue;
+            }
+            common.retain(|kept| pins.iter().any(|pin| pin.node_id == kept.node_id));
+            if common.is_empty() {
+                return Err(DataWait::Apart(first.clone().into()));
+            }
+        }
+        match self.mounted.first() {
+            Some(Mounted { name, .. })
+                if common.is_empty() && settings.stop_volume_users.is_set() =>
+            {
+                let node =
+                    self.only_holder(name).ok_or_else(|| DataWait::NotPinned(name.clone()))?;
+                Ok(vec![volumes::new_pin(self.tables, name, node.as_str())])
+            }
+            _ => Ok(common),
+        }
+    }
+
+    /// Of several nodes, a slot keeps the one that it had. New slots take them in turn.
+    fn choose(&self, pins: Vec<VolumePin>) -> Option<NodeId> {
+        let mut nodes: Vec<NodeId> =
+            pins.iter().filter_map(|pin| pin.node_id.parse().ok()).collect();
+        let first = *nodes.first()?;
+        let constraints = self.constraints();
+        nodes.retain(|id| self.tables.get::<Node>(id).is_none_or(|node| constraints.matches(node)));
+        let earlier = [pinned_node(self.task), self.last_node(), self.recorded_node()];
+        let kept = earlier.into_iter().flatten().find(|node| nodes.contains(node));
+        kept.or_else(|| Some(nodes[self.index().checked_rem(nodes.len())?])).or(Some(first))
+    }
+
+    fn last_node(&self) -> Option<NodeId> {
+        let service = self.task.service_id.parse().ok().filter(|_| !is_of_job(self.task))?;
+        let tasks = self.tables.find::<Task>(By::Slot(service, self.task.slot));
+        let node =
+            |task: &Arc<Task>| Some((created_at(task), task.node_id.parse::<NodeId>().ok()?));
+        tasks.filter_map(node).max().map(|(_, node)| node)
+    }
+
+    /// A sticky slot begins where its volume exists already.
+    fn first_node(&self) -> Option<NodeId> {
+        if !self.is_sticky || self.record.is_some() {
+            return None;
+        }
+        let mut unpinned =
+            self.mounted.iter().filter(|volume| !volumes::is_pinned(self.tables, &volume.name));
+        unpinned.find_map(|volume| self.only_holder(&volume.name))
+    }
+
+    /// The node that has the volume, if the constraints allow exactly one such node.
+    fn only_holder(&self, name: &str) -> Option<NodeId> {
+        let constraints = self.constraints();
+        let mut nodes =
+            volumes::holders(self.tables, name).filter(|node| constraints.matches(node));
+        nodes.next().filter(|_| nodes.next().is_none())?.id.parse().ok()
+    }
+
+    fn constraints(&self) -> Constraints {
+        self.task.spec.as_deref().map(Constraints::of).unwrap_or_default()
+    }
+}
+
+/// Whether a sticky service has made the pin, and does not exist any more.
+pub fn has_removed_owner(tables: &Tables, pin: &VolumePin) -> bool {
+    !pin.service_name.is_empty()
+        && tables.find_one::<Service>(By::Name(pin.service_name.clone())).is_none()
+}

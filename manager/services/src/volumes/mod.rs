@@ -1,0 +1,6 @@
+//! The service and the metrics of local volumes. `skep-volumes` has the rules.
+
+mod metrics;
+mod service;
+
+pub use self::{metrics::register as register_metrics, service::VolumesService};

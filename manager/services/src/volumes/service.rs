@@ -1,0 +1,148 @@
+//! `skep.v1.LocalVolumes`.
+
+use std::sync::Arc;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
+use parking_lot::Mutex;
+use rand::{Rng as _, rngs::StdRng};
+use skep_control::query::QueryPool;
+use skep_proto::skep::{
+    CancelVolumeOperationsRequest, ExportVolumeRequest, ExportVolumeResponse, ImportVolumeRequest,
+    ListLocalVolumesRequest, ListLocalVolumesResponse, ListVolumeOperationsRequest,
+    MoveVolumesRequest, PinVolumeRequest, RemoveLocalVolumeRequest, SnapshotVolumeRequest,
+    UnpinVolumeRequest, UploadVolumeRequest, UploadVolumeResponse, VolumeChange, VolumeOperations,
+    local_volumes_server::LocalVolumes,
+};
+use skep_raft_group::RaftGroup;
+use skep_resources::volumes::operations;
+use skep_store::Tx;
+use skep_volumes::{VolumeError, Volumes, cancel, listing, pins};
+use tonic::{Request, Response, Status, Streaming};
+
+/// Concurrent queries.
+const QUERIES_MAX: usize = 2;
+
+type Reply<T> = Result<Response<T>, Status>;
+
+/// The service.
+pub struct VolumesService {
+    volumes: Volumes,
+    queries: QueryPool,
+    rng: Mutex<StdRng>,
+}
+
+impl VolumesService {
+    /// `rng` makes the IDs of uploads.
+    pub fn new(volumes: Volumes, group: Arc<dyn RaftGroup>, rng: StdRng) -> VolumesService {
+        VolumesService {
+            queries: QueryPool::new(volumes.store.clone(), group, QUERIES_MAX),
+            volumes,
+            rng: rng.into(),
+        }
+    }
+
+    async fn write<T>(
+        &self,
+        transaction: impl FnOnce(&mut Tx) -> Result<T, VolumeError>,
+    ) -> Reply<T> {
+        Ok(Response::new(self.volumes.store.update(transaction).await.map_err(VolumeError::from)?))
+    }
+}
+
+#[tonic::async_trait]
+impl LocalVolumes for VolumesService {
+    type ExportVolumeStream = BoxStream<'static, Result<ExportVolumeResponse, Status>>;
+
+    async fn list_local_volumes(
+        &self,
+        request: Request<ListLocalVolumesRequest>,
+    ) -> Reply<ListLocalVolumesResponse> {
+        let (names, samples) = (request.into_inner().names, self.volumes.reports.samples());
+        self.queries
+            .run(move |view| {
+                let mut volumes = listing::all(&view, &samples);
+                volumes.retain(|volume| names.is_empty() || names.contains(&volume.name));
+                Ok(ListLocalVolumesResponse {
+                    volumes,
+                    warnings: listing::warnings(&view, &samples),
+                })
+            })
+            .await
+    }
+
+    async fn pin_volume(&self, request: Request<PinVolumeRequest>) -> Reply<VolumeChange> {
+        let samples = self.volumes.reports.samples();
+        self.write(|tx| pins::pin(tx, &samples, request.get_ref())).await
+    }
+
+    async fn unpin_volume(&self, request: Request<UnpinVolumeRequest>) -> Reply<VolumeChange> {
+        self.write(|tx| pins::unpin(tx, request.get_ref())).await
+    }
+
+    async fn remove_local_volume(
+        &self,
+        request: Request<RemoveLocalVolumeRequest>,
+    ) -> Reply<VolumeChange> {
+        self.queries.read_barrier().await?;
+        Ok(Response::new(self.volumes.remove(request.get_ref()).await?))
+    }
+
+    async fn move_volumes(&self, request: Request<MoveVolumesRequest>) -> Reply<VolumeOperations> {
+        self.queries.read_barrier().await?;
+        Ok(Response::new(self.volumes.start_moves(request.get_ref()).await?))
+    }
+
+    async fn snapshot_volume(
+        &self,
+        request: Request<SnapshotVolumeRequest>,
+    ) -> Reply<VolumeOperations> {
+        self.queries.read_barrier().await?;
+        Ok(Response::new(self.volumes.snapshot(request.get_ref()).await?))
+    }
+
+    async fn import_volume(
+        &self,
+        request: Request<ImportVolumeRequest>,
+    ) -> Reply<VolumeOperations> {
+        self.queries.read_barrier().await?;
+        Ok(Response::new(self.volumes.import(request.get_ref()).await?))
+    }
+
+    async fn export_volume(
+        &self,
+        request: Request<ExportVolumeRequest>,
+    ) -> Reply<Self::ExportVolumeStream> {
+        // With a node, an export also works without a quorum.
+        if request.get_ref().node_id.is_empty() {
+            self.queries.read_barrier().await?;
+        }
+        Ok(Response::new(self.volumes.export(request.get_ref()).await?.err_into().boxed()))
+    }
+
+    async fn upload_volume(
+        &self,
+        request: Request<Streaming<UploadVolumeRequest>>,
+    ) -> Reply<UploadVolumeResponse> {
+        let mut parts = request.into_inner();
+        let UploadVolumeRequest { name, node_id, .. } = parts.message().await?.unwrap_or_default();
+        let transfer_id = self.rng.lock().random_range(1..u64::MAX);
+        self.volumes
+            .upload(&name, &node_id, transfer_id, parts.map_ok(|part| part.data).boxed())
+            .await?;
+        Ok(Response::new(UploadVolumeResponse { transfer_id }))
+    }
+
+    async fn list_volume_operations(
+        &self,
+        _: Request<ListVolumeOperationsRequest>,
+    ) -> Reply<VolumeOperations> {
+        self.queries.run(|view| Ok(VolumeOperations { operations: operations(&view) })).await
+    }
+
+    async fn cancel_volume_operations(
+        &self,
+        request: Request<CancelVolumeOperationsRequest>,
+    ) -> Reply<VolumeOperations> {
+        self.write(|tx| cancel(tx, &request.get_ref().name)).await
+    }
+}

@@ -1,0 +1,30 @@
+//! Volumes on real engines.
+
+mod archives;
+mod postgres;
+mod restic;
+
+use super::machine::Machine;
+
+/// With these, the busybox image runs the programs of this machine.
+const HOST_PATHS: [&str; 4] = ["/usr", "/lib", "/lib64", "/etc/passwd"];
+
+fn host_paths() -> impl Iterator<Item = &'static str> {
+    HOST_PATHS.into_iter().filter(|path| std::path::Path::new(path).exists())
+}
+
+/// Makes the first machine a manager, and the others workers, all with `skepd`.
+fn form_swarm(machines: &[Machine]) {
+    machines.iter().for_each(|machine| machine.start_skepd(&[]));
+    machines[0].init();
+    machines[1..].iter().for_each(|machine| machine.join(&machines[0], "worker"));
+    wait_for_reports(&machines[0]);
+}
+
+fn wait_for_reports(manager: &Machine) {
+    manager.sh_until("skep node ls --format '{{.Status}}' > states && ! grep -v Ready states && skep volume ls > list 2>&1 && ! grep Warning list && echo all-report", "all-report");
+}
+
+fn wait_for_cleanup(machine: &Machine) {
+    machine.sh_until("ls docker/volumes | grep skep-transfer || echo clean", "clean");
+}

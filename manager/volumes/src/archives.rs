@@ -1,0 +1,61 @@
+//! The tar streams of exports and imports. Any manager passes them on.
+
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
+use skep_diagnosis::finding::shortened;
+use skep_proto::skep::{
+    ExportVolumeRequest, ExportVolumeResponse, VolumeCommand, volume_command::Action,
+};
+
+use crate::{
+    Data, Volumes,
+    error::Result,
+    nodes::no_input,
+    users::{self, User, locate, service_names},
+};
+
+impl Volumes {
+    /// A volume or its snapshot as an archive. A snapshot can be read once.
+    pub async fn export(
+        &self,
+        request: &ExportVolumeRequest,
+    ) -> Result<BoxStream<'static, Result<ExportVolumeResponse>>> {
+        let ExportVolumeRequest { name, node_id, transfer_id } = request;
+        let node_id = locate(&self.store.view(), name, node_id)?;
+        let users = users::of_volumes(&self.store.view(), std::slice::from_ref(name), &node_id);
+        let writes = |user: &&User| {
+            user.is_active()
+                && user.volumes.iter().any(|own| own.name == *name && !own.is_read_only)
+        };
+        let writers = service_names(users.iter().filter(writes));
+        let warning = (*transfer_id == 0 && !writers.is_empty()).then(|| {
+            let warning = format!(
+                "{} may write meanwhile, so the archive may be inconsistent; --stop prevents that",
+                shortened(&writers)
+            );
+            Ok(ExportVolumeResponse { warning, ..Default::default() })
+        });
+        let archive = self
+            .call(&node_id, VolumeCommand::new(Action::Pack, name, *transfer_id), no_input())
+            .await?;
+        let parts = archive.map_ok(|data| ExportVolumeResponse { data, ..Default::default() });
+        let end = Ok(ExportVolumeResponse { is_end: true, ..Default::default() });
+        Ok(stream::iter(warning).chain(parts).chain(stream::iter([end])).boxed())
+    }
+
+    /// Unpacks an archive into a temporary volume, which an import can then name by `transfer_id`.
+    pub async fn upload(
+        &self,
+        name: &str,
+        node_id: &str,
+        transfer_id: u64,
+        archive: Data,
+    ) -> Result<()> {
+        let node_id = locate(&self.store.view(), name, node_id)?;
+        let command = |action| VolumeCommand::new(action, name, transfer_id);
+        self.ask(&node_id, command(Action::Begin)).await?;
+        self.execute(&node_id, command(Action::Unpack), archive).await.map(drop)
+    }
+}

@@ -1,0 +1,62 @@
+//! The error of requests and operations.
+
+use skep_resources::{ReadError, RecordError};
+use skep_store::{StoreError, UpdateError};
+use tonic::Status;
+
+/// Why something was not done with a volume.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum VolumeError {
+    /// No node is known to have it.
+    #[error("no such volume: {0} (see 'skep volume ls')")]
+    NotFound(String),
+    /// Another attempt would end in the same way.
+    #[error("{0}")]
+    Refused(String),
+    /// A node or the leader was away, so another attempt may succeed.
+    #[error("{0}")]
+    Interrupted(String),
+    /// The operator has cancelled the operation.
+    #[error("it was cancelled")]
+    Cancelled,
+    /// A record cannot be read or written.
+    #[error(transparent)]
+    Record(#[from] RecordError),
+}
+
+pub type Result<T> = std::result::Result<T, VolumeError>;
+
+pub fn refuse<T>(why: impl Into<String>) -> Result<T> {
+    Err(VolumeError::Refused(why.into()))
+}
+
+impl From<ReadError> for VolumeError {
+    fn from(error: ReadError) -> Self {
+        Self::Record(error.into())
+    }
+}
+
+impl From<StoreError> for VolumeError {
+    fn from(error: StoreError) -> Self {
+        Self::Record(error.into())
+    }
+}
+
+impl From<UpdateError<VolumeError>> for VolumeError {
+    fn from(error: UpdateError<VolumeError>) -> Self {
+        match error {
+            UpdateError::Aborted(error) => error,
+            error => Self::Interrupted(error.to_string()),
+        }
+    }
+}
+
+impl From<VolumeError> for Status {
+    fn from(error: VolumeError) -> Status {
+        match error {
+            VolumeError::NotFound(_) => Status::not_found(error.to_string()),
+            VolumeError::Interrupted(_) => Status::aborted(error.to_string()),
+            _ => Status::failed_precondition(error.to_string()),
+        }
+    }
+}

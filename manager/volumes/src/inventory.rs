@@ -1,0 +1,80 @@
+//! Keeps the records of which node has which volume. The scheduler adds one with each assignment;
+//! this loop adds what nodes report, and removes what they do not have any more.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use skep_objects::{node::machines, task::is_on_worker, volumes::of_task};
+use skep_proto::{
+    skep::VolumeCopy,
+    swarmkit::{Node, Task},
+};
+use skep_resources::{RecordError, Typed as _, delete, get, list, volumes::record_copy};
+use skep_store::{Tables, Tx};
+use skep_usage::Samples;
+use tokio::time::sleep;
+
+use crate::Volumes;
+
+const INTERVAL: Duration = Duration::from_secs(10);
+
+pub async fn run(volumes: &Volumes) {
+    let mut missed_before = BTreeSet::new();
+    loop {
+        sleep(INTERVAL).await;
+        let (view, samples) = (volumes.store.view(), volumes.reports.samples());
+        let Ok(Difference { new, missing }) =
+            skep_host::spawn_blocking(move || compare(&view, &samples)).await
+        else {
+            continue;
+        };
+        // A report may be older than a new volume, so a record goes only when it is missed twice.
+        let gone = Vec::from_iter(missing.intersection(&missed_before).cloned());
+        missed_before = missing;
+        // The next pass repeats the writes that fail.
+        volumes.store.batch(&new, add).await;
+        volumes.store.batch(&gone, |tx, key: &Vec<String>| delete::<VolumeCopy>(tx, key)).await;
+    }
+}
+
+fn add(tx: &mut Tx, copy: &VolumeCopy) -> Result<(), RecordError> {
+    if matches!(get::<VolumeCopy>(tx, &copy.key()), Ok(Some(_))) {
+        Ok(())
+    } else {
+        record_copy(tx, copy)
+    }
+}
+
+struct Difference {
+    new: Vec<VolumeCopy>,
+    /// The keys of records.
+    missing: BTreeSet<Vec<String>>,
+}
+
+fn compare(tables: &Tables, samples: &Samples) -> Difference {
+    let (mut present, mut missing) = (present(tables, samples), BTreeSet::new());
+    let reports =
+        |node: &Node| samples.of_node(node).is_some_and(|report| report.volumes.is_some());
+    for copy in list::<VolumeCopy>(tables, &[]).flatten() {
+        let is_present = present.remove(&[copy.name.clone(), copy.node_id.clone()]);
+        if !is_present && tables.get_text::<Node>(&copy.node_id).is_none_or(|node| reports(node)) {
+            missing.insert(copy.key());
+        }
+    }
+    let new =
+        present.into_iter().map(|[name, node_id]| VolumeCopy { name, node_id, is_old: false });
+    Difference { new: new.collect(), missing }
+}
+
+/// The name and the node of each volume that is reported or in use.
+pub fn present(tables: &Tables, samples: &Samples) -> BTreeSet<[String; 2]> {
+    let mut present = BTreeSet::new();
+    for node in machines(tables) {
+        let report = samples.of_node(node).and_then(|report| report.volumes.as_ref());
+        let reported = report.into_iter().flat_map(|report| &report.volumes);
+        present.extend(reported.map(|volume| [volume.name.clone(), node.id.clone()]));
+    }
+    for task in tables.all::<Task>().filter(|task| is_on_worker(task)) {
+        present.extend(of_task(task).into_iter().map(|volume| [volume.name, task.node_id.clone()]));
+    }
+    present
+}

@@ -1,0 +1,54 @@
+//! The local volumes of nodes, as the managers handle them.
+//!
+//! The `inventory` records which node has which volume, and [`listing`] shows that. [`pins`] has
+//! the operator's changes of pins. A move, a snapshot for an export, an import and a job that needs
+//! its volumes alone are stored operations: `plan` checks and creates them, and the leader executes
+//! them in `operation`. The data goes from node to node through a manager (`nodes`), never through
+//! the store.
+
+#![forbid(unsafe_code)]
+#![warn(missing_docs)]
+
+mod archives;
+mod error;
+mod inventory;
+pub mod listing;
+mod nodes;
+mod operation;
+pub mod pins;
+mod plan;
+mod removal;
+mod users;
+
+use std::sync::Arc;
+
+use rand::rngs::StdRng;
+use skep_store::Store;
+use skep_usage::Reports;
+
+pub use self::{
+    error::VolumeError,
+    nodes::{Data, Nodes},
+    operation::cancel,
+};
+
+/// The volumes of a swarm. Cheap to clone.
+#[derive(Clone)]
+pub struct Volumes {
+    /// The swarm's objects.
+    pub store: Store,
+    /// What the nodes have reported to this manager.
+    pub reports: Reports,
+    /// The nodes that this manager can call.
+    pub nodes: Arc<dyn Nodes>,
+}
+
+impl Volumes {
+    /// The leader's loop. Never returns; safe to drop: the next leader continues from the store.
+    pub async fn run(self, rng: StdRng) {
+        tokio::select! {
+            () = inventory::run(&self) => {}
+            () = operation::run_all(&self, rng) => {}
+        }
+    }
+}

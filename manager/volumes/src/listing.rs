@@ -1,0 +1,140 @@
+//! All volumes of the swarm, from the store and the reports of nodes.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use skep_diagnosis::finding::shortened;
+use skep_objects::{
+    names,
+    node::{machines, runs_tasks},
+    settings::ServiceSettings,
+};
+use skep_proto::{
+    skep::{LocalVolume, VolumeCopy, VolumePin, local_volume::State, volume_operation::Phase},
+    swarmkit::{Node, Service},
+};
+use skep_resources::{get, job_schedule, list, volumes};
+use skep_store::Tables;
+use skep_usage::Samples;
+
+use crate::{
+    inventory::present,
+    nodes::why_silent,
+    users::{self, User, service_names},
+};
+
+/// Each volume on each node, by name.
+pub fn all(tables: &Tables, samples: &Samples) -> Vec<LocalVolume> {
+    let mut keys = present(tables, samples);
+    keys.extend(list::<VolumeCopy>(tables, &[]).flatten().map(|copy| [copy.name, copy.node_id]));
+    keys.extend(list::<VolumePin>(tables, &[]).flatten().map(|pin| [pin.name, pin.node_id]));
+    let (users, operations) = (users::all(tables), volumes::operations(tables));
+    // By the volume and the node, which is empty for a user that may get any.
+    let mut users_of: BTreeMap<[&str; 2], Vec<&User>> = BTreeMap::new();
+    for user in &users {
+        let node_id = user.node.as_ref().map_or("", |node| node.as_str());
+        user.volumes
+            .iter()
+            .for_each(|volume| users_of.entry([&volume.name, node_id]).or_default().push(user));
+    }
+    let listed = keys.iter().map(|[name, node_id]| {
+        let mut volume = describe(tables, samples, name, node_id);
+        let users = [node_id.as_str(), ""]
+            .into_iter()
+            .flat_map(|node| users_of.get(&[name.as_str(), node]));
+        add_users(tables, &mut volume, &Vec::from_iter(users.flatten().copied()));
+        let mut own = operations.iter().filter(|one| one.concerns(name));
+        volume.operation = own
+            .rfind(|one| {
+                one.node_id == *node_id
+                    || one.to_node_id == *node_id && one.phase() >= Phase::Starting
+            })
+            .cloned();
+        volume
+    });
+    let is_gone = |volume: &LocalVolume| {
+        volume.pin.is_none() && matches!(volume.state(), State::Missing | State::NodeRemoved)
+    };
+    listed.filter(|volume| !is_gone(volume)).collect()
+}
+
+/// A volume without its users and its operation.
+pub(crate) fn describe(
+    tables: &Tables,
+    samples: &Samples,
+    name: &str,
+    node_id: &str,
+) -> LocalVolume {
+    let node = tables.get_text::<Node>(node_id);
+    let report = node.and_then(|node| samples.of_node(node)?.volumes.as_ref());
+    let reported =
+        report.and_then(|report| report.volumes.iter().find(|volume| volume.name == name));
+    let is_used = || {
+        crate::operation::tasks_on(tables, &[name.to_owned()], node_id)
+            .any(skep_objects::task::is_on_worker)
+    };
+    let state = match (node, report, reported) {
+        (None, ..) => State::NodeRemoved,
+        (_, None, _) => State::NotReporting,
+        // The next report has the volume of a new task.
+        (_, _, None) if !is_used() => State::Missing,
+        _ => State::Present,
+    };
+    let pin = volumes::pin(tables, name, node_id).ok().flatten();
+    let former_hostname = pin.as_ref().map_or(node_id, |pin| &pin.hostname);
+    LocalVolume {
+        name: name.to_owned(),
+        node_id: node_id.to_owned(),
+        hostname: node.map_or(former_hostname, |node| names::hostname(node)).to_owned(),
+        state: state.into(),
+        size_bytes: reported.and_then(|volume| volume.size_bytes),
+        is_old: get::<VolumeCopy>(tables, &[name, node_id])
+            .is_ok_and(|copy| copy.is_some_and(|copy| copy.is_old)),
+        pin,
+        ..Default::default()
+    }
+}
+
+fn add_users(tables: &Tables, volume: &mut LocalVolume, users: &[&User]) {
+    let saves = |user: &&User| {
+        ServiceSettings::of_service(&user.service).backup.get() == Some(true)
+            && user.volumes.iter().any(|own| own.name == volume.name && own.is_read_only)
+    };
+    let backups = users.iter().copied().filter(saves);
+    let times = backups
+        .clone()
+        .filter_map(|user| job_schedule::get(tables, &user.service.id).ok()?.last_success_at);
+    volume.last_backup_at = times.max_by_key(|time| time.seconds);
+    volume.backup_names = service_names(backups);
+    volume.service_names = service_names(users.iter().copied());
+}
+
+/// Names the nodes that do not report their volumes, with a sentence for each cause.
+pub fn warnings(tables: &Tables, samples: &Samples) -> Vec<String> {
+    let mut silent: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for node in machines(tables).filter(|node| runs_tasks(node, node.description.as_ref())) {
+        if let Some(why) = why_silent(samples, node) {
+            silent.entry(why).or_default().push(names::hostname(node));
+        }
+    }
+    let sentences = silent.into_iter().map(|(why, mut hosts)| {
+        hosts.sort_unstable();
+        format!("only the volumes of tasks are known on {}: {why}", shortened(&hosts))
+    });
+    sentences.collect()
+}
+
+/// Sentences about the pinned volumes of a service, for explanations and dry runs.
+pub fn notes(tables: &Tables, service: &Service) -> Vec<String> {
+    const VOLUMES_MAX: usize = 10;
+    let users = users::of_service(tables, &Arc::new(service.clone()));
+    let names: std::collections::BTreeSet<_> =
+        users.iter().flat_map(|user| &user.volumes).map(|volume| &volume.name).collect();
+    let note = |name: &String| {
+        let pins = volumes::pins(tables, name).ok().filter(|pins| !pins.is_empty())?;
+        let hosts = shortened(&Vec::from_iter(pins.iter().map(|pin| &pin.hostname)));
+        let operation = volumes::active_operation(tables, name)
+            .map(|one| format!("; {} is in the phase {}", one.purpose(), one.phase().word()));
+        Some(format!("volume {name} is pinned on {hosts}{}", operation.unwrap_or_default()))
+    };
+    names.into_iter().filter_map(note).take(VOLUMES_MAX).collect()
+}

@@ -1,0 +1,121 @@
+//! Commands for the `skepd` of a node.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
+use prost::Message as _;
+use skep_objects::{containers::reporter, names::hostname};
+use skep_proto::{
+    skep::{ContainerAccess, VolumeCommand, VolumeFacts, volume_command::Action},
+    swarmkit::Node,
+};
+use skep_usage::Samples;
+use tokio::time::timeout;
+use tonic::{Code, Status};
+
+use crate::{
+    Volumes,
+    error::{Result, VolumeError, refuse},
+};
+
+/// A slow machine needs this long to pull a large image, or to count millions of files.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// Bounds the labels of a volume.
+const ANSWER_BYTES_MAX: usize = 1 << 20;
+
+/// The input or the answer of a command. It ends with an error if it is incomplete.
+pub type Data = BoxStream<'static, std::result::Result<Bytes, Status>>;
+
+/// Reaches the daemons of nodes.
+#[async_trait::async_trait]
+pub trait Nodes: Send + Sync {
+    /// Starts a command. Dropping the answer ends it. `Unavailable` means that it may be repeated.
+    async fn call(
+        &self,
+        daemon_id: &str,
+        command: VolumeCommand,
+        input: Data,
+    ) -> std::result::Result<Data, Status>;
+}
+
+/// The answer of a node, whose errors name that node.
+pub type Answer = BoxStream<'static, Result<Bytes>>;
+
+pub fn no_input() -> Data {
+    stream::empty().boxed()
+}
+
+/// Why a node reports no volumes, and what to do.
+pub fn why_silent<'s>(samples: &'s Samples, node: &Node) -> Option<&'s str> {
+    let is_silent = samples.of_node(node).is_none_or(|report| report.volumes.is_none());
+    is_silent.then(|| samples.obstacle(node).unwrap_or("skepd there is starting, or too old"))
+}
+
+/// Checks that a node takes commands.
+pub fn check_reachable(samples: &Samples, node: &Node) -> Result<()> {
+    let name = hostname(node);
+    if samples.of_node(node).is_some_and(|report| report.access() != ContainerAccess::All) {
+        return refuse(format!("node {name}: --container-access of skepd there forbids this"));
+    }
+    why_silent(samples, node)
+        .map_or(Ok(()), |why| Err(VolumeError::Interrupted(format!("node {name}: {why}"))))
+}
+
+impl Volumes {
+    pub(crate) async fn call(
+        &self,
+        node_id: &str,
+        command: VolumeCommand,
+        input: Data,
+    ) -> Result<Answer> {
+        let Some(node) = self.store.view().get_text::<Node>(node_id).cloned() else {
+            return refuse(format!("node {node_id} was removed"));
+        };
+        check_reachable(&self.reports.samples(), &node)?;
+        let name = hostname(&node).to_owned();
+        let named = move |status: Status| {
+            let text = format!("node {name}: {:.1000}", status.message());
+            if status.code() == Code::Unavailable {
+                VolumeError::Interrupted(text)
+            } else {
+                VolumeError::Refused(text)
+            }
+        };
+        let answer = self.nodes.call(reporter(&node), command, input).await.map_err(&named)?;
+        Ok(answer.map_err(named).boxed())
+    }
+
+    /// Runs a command with a short answer.
+    pub(crate) async fn execute(
+        &self,
+        node_id: &str,
+        command: VolumeCommand,
+        input: Data,
+    ) -> Result<Vec<u8>> {
+        let (mut answer, mut whole) = (self.call(node_id, command, input).await?, Vec::new());
+        while let Some(data) = answer.try_next().await? {
+            whole.extend_from_slice(&data);
+            if whole.len() > ANSWER_BYTES_MAX {
+                return refuse("the answer of a node is too long");
+            }
+        }
+        Ok(whole)
+    }
+
+    /// The same without input, and with a timeout.
+    pub(crate) async fn ask(&self, node_id: &str, command: VolumeCommand) -> Result<Vec<u8>> {
+        let answer = timeout(COMMAND_TIMEOUT, self.execute(node_id, command, no_input())).await;
+        answer.unwrap_or_else(|_| {
+            refuse(format!("a command for node {node_id} timed out; check its disk"))
+        })
+    }
+
+    pub(crate) async fn inspect(&self, node_id: &str, name: &str) -> Result<VolumeFacts> {
+        let answer = self.ask(node_id, VolumeCommand::new(Action::Inspect, name, 0)).await?;
+        VolumeFacts::decode(&*answer).or_else(|error| refuse(error.to_string()))
+    }
+}

@@ -1,0 +1,122 @@
+//! The writes of an operation. Each changes its phase, its locks and its pins together.
+
+use skep_objects::{
+    task::{id, is_alive, is_of_job, is_on_worker},
+    volumes::{STOP_LABEL, service_name},
+};
+use skep_orchestrator::pins::{relocate, update_waiting_tasks};
+use skep_proto::{
+    ids::TaskId,
+    skep::{
+        VolumeCopy, VolumeLock, VolumeOperation, VolumePin,
+        volume_operation::{Kind, Phase},
+    },
+    swarmkit::Task,
+};
+use skep_resources::{
+    save,
+    volumes::{pin, record_copy},
+};
+use skep_store::Tx;
+
+use super::tasks_on;
+use crate::{
+    error::{Result, VolumeError, refuse},
+    plan::checks,
+    users::service_names,
+};
+
+/// Locks the volumes, and has their tasks stopped.
+pub fn stop(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
+    let users = checks::restart(tx, operation)?;
+    operation.service_names = service_names(users.iter().filter(|user| user.should_run()));
+    let tasks = tasks_on(tx, &operation.volumes, &operation.node_id);
+    let tasks: Vec<&Task> = tasks.filter(|task| is_alive(task) && is_on_worker(task)).collect();
+    if let Some(job) = tasks.iter().find(|task| is_of_job(task)) {
+        return Err(VolumeError::Interrupted(format!("job {} has started", service_name(job))));
+    }
+    let ids: Vec<TaskId> = tasks.into_iter().filter_map(id).collect();
+    replace_tasks(tx, operation, &ids)?;
+    lock(tx, operation, "")?;
+    operation.stopped_at = Some(tx.now());
+    enter(operation, Phase::Stopping);
+    Ok(())
+}
+
+/// The tasks have stopped. The job of the operation, if any, may now use the volumes.
+pub fn stopped(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
+    enter(operation, Phase::Stopped);
+    if operation.kind() == Kind::Job {
+        lock(tx, operation, &operation.job_id)?;
+        update_waiting_tasks(tx, &operation.volumes)?;
+    }
+    Ok(())
+}
+
+/// The work is done. The tasks start again, in a move on the target.
+pub fn start(tx: &mut Tx, operation: &mut VolumeOperation) -> Result<()> {
+    if operation.kind() == Kind::Move {
+        // A service may have been created or changed since the stop.
+        checks::pins(tx, operation)?;
+        checks::restart(tx, operation)?;
+        move_pins(tx, operation, &operation.node_id, &operation.to_node_id)?;
+    }
+    operation.since_version = tx.version();
+    unlock(tx, operation, Phase::Starting)
+}
+
+/// Lets the tasks start, and goes to this phase.
+pub fn unlock(tx: &mut Tx, operation: &mut VolumeOperation, phase: Phase) -> Result<()> {
+    for name in &operation.volumes {
+        if let Ok(Some(pin @ VolumePin { lock: Some(_), .. })) = pin(tx, name, &operation.node_id) {
+            save(tx, &VolumePin { lock: None, ..pin })?;
+        }
+    }
+    enter(operation, phase);
+    Ok(update_waiting_tasks(tx, &operation.volumes)?)
+}
+
+pub fn lock(tx: &mut Tx, operation: &VolumeOperation, job_id: &str) -> Result<()> {
+    for name in &operation.volumes {
+        let lock = Some(VolumeLock { purpose: operation.purpose(), job_id: job_id.to_owned() });
+        let pin = VolumePin { lock, ..own_pin(tx, name, &operation.node_id)? };
+        save(tx, &pin)?;
+    }
+    Ok(())
+}
+
+pub fn move_pins(tx: &mut Tx, operation: &VolumeOperation, from: &str, to: &str) -> Result<()> {
+    for name in &operation.volumes {
+        let pin = own_pin(tx, name, from)?;
+        relocate(tx, &pin, to.parse().ok())?;
+        for (node_id, is_old) in [(from, true), (to, false)] {
+            record_copy(
+                tx,
+                &VolumeCopy { name: name.clone(), node_id: node_id.to_owned(), is_old },
+            )?;
+        }
+    }
+    Ok(())
+}
+
+/// Has the orchestrator replace these tasks, whatever their restart policy.
+pub fn replace_tasks(tx: &mut Tx, operation: &VolumeOperation, ids: &[TaskId]) -> Result<()> {
+    for id in ids {
+        tx.modify::<Task>(id, |task| {
+            task.annotations
+                .get_or_insert_default()
+                .labels
+                .insert(STOP_LABEL.to_owned(), operation.purpose());
+        })?;
+    }
+    Ok(())
+}
+
+pub fn enter(operation: &mut VolumeOperation, phase: Phase) {
+    operation.set_phase(phase);
+    operation.message.clear();
+}
+
+fn own_pin(tx: &Tx, name: &str, node_id: &str) -> Result<VolumePin> {
+    pin(tx, name, node_id)?.map_or_else(|| refuse(format!("the pin of volume {name} is gone")), Ok)
+}

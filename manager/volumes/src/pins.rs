@@ -1,0 +1,145 @@
+//! `skep volume pin` and `unpin`. Neither stops a task.
+
+use skep_diagnosis::finding::shortened;
+use skep_objects::{service::is_global, sticky::is_sticky};
+use skep_orchestrator::pins::{relocate, update_waiting_tasks};
+use skep_proto::{
+    skep::{
+        PinVolumeRequest, UnpinVolumeRequest, VolumeChange, VolumeCopy, VolumePin,
+        local_volume::State,
+    },
+    swarmkit::Node,
+};
+use skep_resources::{
+    delete_damaged,
+    volumes::{self, add_pin, hostname, new_pin, record_copy},
+};
+use skep_store::{Tables, Tx};
+use skep_usage::Samples;
+
+use crate::{
+    error::{Result, refuse},
+    listing::describe,
+    users::{self, User, locate, service_names},
+};
+
+/// Pins a volume, or moves its only pin to the node that has the data now.
+pub fn pin(tx: &mut Tx, samples: &Samples, request: &PinVolumeRequest) -> Result<VolumeChange> {
+    let (name, node_id) = (&request.name, &locate(tx, &request.name, &request.node_id)?);
+    check_idle(tx, name)?;
+    let volume = describe(tx, samples, name, node_id);
+    let host = &volume.hostname;
+    if tx.get_text::<Node>(node_id).is_none() {
+        return refuse(format!(
+            "node {host} was removed; name the node that has the data with --node"
+        ));
+    }
+    let is_known = volumes::holders(tx, name).any(|node| node.id == *node_id);
+    let lacks =
+        volume.state() == State::Missing || volume.state() == State::NotReporting && !is_known;
+    if !request.force && (volume.is_old || lacks) {
+        let has = if volume.is_old { "only an old copy" } else { "no known copy" };
+        return refuse(format!(
+            "{host} has {has} of volume {name}; 'skep volume move' brings the data there, and --force pins it anyway"
+        ));
+    }
+    let replaced = if request.add || volume.pin.is_some() { None } else { replaced_pin(tx, name)? };
+    let is_elsewhere = |user: &&User| {
+        user.is_active()
+            && user.mounts(name)
+            && !is_global(&user.service)
+            && !user.may_be_on(node_id)
+            && !volumes::is_pinned_on(tx, name, &user.task.node_id)
+    };
+    let warning = |service| {
+        format!(
+            "{service} runs on another node, with another volume {name}; its next task follows the pin"
+        )
+    };
+    let warnings = service_names(users::all(tx).iter().filter(is_elsewhere))
+        .into_iter()
+        .map(warning)
+        .collect();
+    if !request.dry_run {
+        match replaced {
+            Some(pin) => relocate(tx, &pin, node_id.parse().ok())?,
+            None => add_own_pin(tx, name, node_id)?,
+        }
+        record_copy(
+            tx,
+            &VolumeCopy { name: name.clone(), node_id: node_id.clone(), is_old: false },
+        )?;
+        update_waiting_tasks(tx, std::slice::from_ref(name))?;
+    }
+    Ok(VolumeChange { hostname: volume.hostname, warnings })
+}
+
+fn replaced_pin(tables: &Tables, name: &str) -> Result<Option<VolumePin>> {
+    let mut pins = volumes::pins(tables, name)?;
+    let Some(pin) = pins.pop() else { return Ok(None) };
+    if !pins.is_empty() {
+        return refuse(format!(
+            "volume {name} is pinned on several nodes; unpin it there, or use --add"
+        ));
+    }
+    let running = running(tables, &pin, |user| !is_global(&user.service));
+    if !running.is_empty() {
+        return refuse(format!(
+            "volume {name} is pinned on {}, and in use by {}; scale that to 0 first, or see 'skep volume move'",
+            pin.hostname,
+            shortened(&running)
+        ));
+    }
+    Ok(Some(pin))
+}
+
+/// Removes a pin, also a damaged one. The node may be given by the host name in the pin.
+pub fn unpin(tx: &mut Tx, request: &UnpinVolumeRequest) -> Result<VolumeChange> {
+    let (name, node) = (&request.name, &locate(tx, &request.name, &request.node_id)?);
+    check_idle(tx, name)?;
+    let mut host = hostname(tx, node).to_owned();
+    if request.dry_run || !delete_damaged::<VolumePin>(tx, &[name, node])? {
+        let pins = volumes::pins(tx, name)?;
+        let by_host = || pins.iter().find(|pin| pin.hostname == host);
+        let Some(pin) = pins.iter().find(|pin| pin.node_id == *node).or_else(by_host) else {
+            return refuse(format!("volume {name} is not pinned on {host}"));
+        };
+        if let Some(service) = running(tx, pin, |user| is_sticky(tx, &user.service)).first() {
+            return refuse(format!(
+                "{service} is sticky, and would pin it again; first run 'skep service update --sticky=false {service}'"
+            ));
+        }
+        host.clone_from(&pin.hostname);
+        if !request.dry_run {
+            relocate(tx, pin, None)?;
+        }
+    }
+    if !request.dry_run {
+        update_waiting_tasks(tx, std::slice::from_ref(name))?;
+    }
+    let warnings = vec![format!(
+        "tasks that mount {name} may then start on another node, without the data on {host}"
+    )];
+    Ok(VolumeChange { hostname: host, warnings })
+}
+
+fn running(tables: &Tables, pin: &VolumePin, counts: impl Fn(&User) -> bool) -> Vec<String> {
+    let users = users::of_volumes(tables, std::slice::from_ref(&pin.name), &pin.node_id);
+    service_names(users.iter().filter(|user| user.is_active() && counts(user)))
+}
+
+/// Adds a pin that belongs to no service.
+pub(crate) fn add_own_pin(tx: &mut Tx, name: &str, node_id: &str) -> Result<()> {
+    let pin = new_pin(tx, name, node_id);
+    Ok(add_pin(tx, &pin)?)
+}
+
+/// A volume takes one operation at a time.
+pub(crate) fn check_idle(tables: &Tables, name: &str) -> Result<()> {
+    volumes::active_operation(tables, name).map_or(Ok(()), |active| {
+        refuse(format!(
+            "volume {name} is busy with {}; wait, or run 'skep volume cancel {name}'",
+            active.purpose()
+        ))
+    })
+}

@@ -1,0 +1,179 @@
+//! Whether the tasks that an operation stops can start again.
+
+use std::{collections::BTreeSet, time::UNIX_EPOCH};
+
+use skep_objects::{
+    quote::bare,
+    service::{is_being_updated, is_global, is_job},
+    task::id,
+    volumes::other_data,
+};
+use skep_proto::{
+    local_data::needs_local_data,
+    skep::{VolumeOperation, volume_operation::Kind},
+    swarmkit::{Node, Task, TaskState, TaskStatus},
+};
+use skep_resources::{
+    blocked,
+    volumes::{holders, is_pinned, is_pinned_on},
+};
+use skep_scheduler::{
+    GroupKey, GroupSpec, SchedulerState, explain_placement,
+    placement::{is_active, is_ready},
+};
+use skep_store::Tables;
+
+use crate::{
+    Volumes,
+    error::{Result, VolumeError, refuse},
+    users::{self, User, nodes_in_use},
+};
+
+impl Volumes {
+    /// Runs all checks. They read every task, so they take a blocking thread.
+    pub(crate) async fn check_store(&self, operation: &VolumeOperation) -> Result<()> {
+        let (view, operation) = (self.store.view(), operation.clone());
+        let checked = skep_host::spawn_blocking(move || {
+            pins(&view, &operation)?;
+            let users = restart(&view, &operation)?;
+            if operation.kind() == Kind::Move { fit(&view, &operation, &users) } else { Ok(()) }
+        });
+        checked.await.unwrap_or_else(|error| refuse(error.to_string()))
+    }
+}
+
+/// The operation must be about the copy that tasks use, and must not replace another such copy.
+pub fn pins(tables: &Tables, operation: &VolumeOperation) -> Result<()> {
+    let VolumeOperation { node_id, hostname, to_node_id, to_hostname, .. } = operation;
+    for name in &operation.volumes {
+        let in_use = nodes_in_use(tables, name);
+        if is_pinned(tables, name) && !is_pinned_on(tables, name, node_id) {
+            return refuse(format!(
+                "volume {name} is not pinned on {hostname}, but on another node; see 'skep volume pin'"
+            ));
+        }
+        if !is_pinned(tables, name) && !in_use.is_empty() && !in_use.contains(node_id) {
+            return refuse(format!(
+                "volume {name} is not in use on {hostname}, but on another node; see 'skep volume pin'"
+            ));
+        }
+        if operation.kind() == Kind::Move
+            && (is_pinned_on(tables, name, to_node_id) || in_use.contains(to_node_id))
+        {
+            return refuse(format!("volume {name} is already pinned or in use on {to_hostname}"));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the users would get the same containers and all their data, and returns them.
+pub fn restart(tables: &Tables, operation: &VolumeOperation) -> Result<Vec<User>> {
+    let mut users = users::of_volumes(tables, &operation.volumes, &operation.node_id);
+    users.retain(|user| user.service.id != operation.job_id);
+    for user in users.iter().filter(|user| user.is_active()) {
+        if is_being_updated(&user.service) {
+            return Err(VolumeError::Interrupted(format!(
+                "an update of {} has not ended; finish it or roll it back",
+                user.name()
+            )));
+        }
+        if let Some(why) = blocked::reason(tables, &user.task) {
+            return refuse(format!("{} could not start again: {why}", user.name()));
+        }
+        if tables.get_text::<Node>(&operation.node_id).is_some_and(|node| !is_active(node)) {
+            return refuse(format!(
+                "{} could not start again on {}, which is paused or being drained; activate the node first",
+                user.name(),
+                operation.hostname
+            ));
+        }
+    }
+    if operation.kind() == Kind::Move {
+        users.iter().try_for_each(|user| can_follow(user, operation))?;
+        let needed = with_companions(tables, &operation.volumes, &operation.node_id);
+        if needed.len() > operation.volumes.len() {
+            return refuse(format!(
+                "tasks use these volumes together, so name them all: {}",
+                needed.join(" ")
+            ));
+        }
+    }
+    Ok(users)
+}
+
+fn can_follow(user: &User, operation: &VolumeOperation) -> Result<()> {
+    if is_global(&user.service) {
+        return refuse(format!("{} is global, so its task cannot follow the volume", user.name()));
+    }
+    match other_data(user.task.spec.as_deref()) {
+        Some(mount) if needs_local_data(&user.service) && !operation.may_leave_data => {
+            refuse(format!(
+                "{} also writes to {}, which would stay behind; --leave-data-behind moves it anyway",
+                user.name(),
+                bare(&mount.source)
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether a user needs the data that this volume has on a node.
+pub fn needs(tables: &Tables, user: &User, name: &str, node_id: &str) -> bool {
+    is_pinned_on(tables, name, node_id)
+        || !is_job(&user.service)
+            && !is_global(&user.service)
+            && needs_local_data(&user.service)
+            && !is_pinned(tables, name)
+            && (user.is_active() || holders(tables, name).any(|node| node.id == node_id))
+}
+
+/// These volumes, and all others of the node that their users need, in order.
+pub fn with_companions(tables: &Tables, names: &[String], node_id: &str) -> Vec<String> {
+    let (mut users, mut all) = (users::all(tables), BTreeSet::from_iter(names.iter().cloned()));
+    users.retain(|user| user.may_be_on(node_id));
+    while let Some(index) = users.iter().position(|user| all.iter().any(|name| user.mounts(name))) {
+        let user = users.swap_remove(index);
+        let own = user.volumes.iter().map(|volume| volume.name.clone());
+        all.extend(own.filter(|name| needs(tables, &user, name, node_id)));
+    }
+    all.into_iter().collect()
+}
+
+/// Applies the scheduler's filters to the users on the target node, all together.
+fn fit(tables: &Tables, operation: &VolumeOperation, users: &[User]) -> Result<()> {
+    let VolumeOperation { to_node_id, to_hostname, .. } = operation;
+    if tables.get_text::<Node>(to_node_id).is_some_and(|node| !is_ready(node)) {
+        return Err(VolumeError::Interrupted(format!("node {to_hostname} is not ready")));
+    }
+    let mut state = SchedulerState::load(tables, UNIX_EPOCH);
+    let Some(index) = to_node_id.parse().ok().and_then(|id| state.nodes().index_of(&id)) else {
+        return refuse(format!("node {to_hostname} runs no tasks"));
+    };
+    for user in users {
+        let Some(id) = id(&user.task) else { continue };
+        // An update that only changes the constraints leaves the old ones in the task.
+        let task = Task {
+            spec: user.service.spec.as_ref().and_then(|spec| spec.task.clone()),
+            spec_version: user.service.spec_version,
+            node_id: to_node_id.clone(),
+            status: Some(TaskStatus { state: TaskState::Running.into(), ..Default::default() }),
+            ..user.task.clone()
+        };
+        state.revert(id);
+        let placement = explain_placement(
+            &state,
+            &GroupSpec::of(&task, GroupKey::of(&task, id.into())),
+            Some(index),
+        );
+        if let Some(rejection) = placement.rejections.iter().flat_map(|filter| &filter.nodes).next()
+        {
+            return refuse(format!(
+                "{} cannot run on {to_hostname}: {}",
+                user.name(),
+                rejection.detail
+            ));
+        }
+        state.put_task(id, &task, UNIX_EPOCH);
+    }
+    Ok(())
+}

@@ -1,0 +1,91 @@
+//! Asks the nodes whether the data can be copied.
+
+use skep_proto::skep::{VolumeFacts, VolumeOperation, volume_operation::Kind};
+
+use crate::{
+    Volumes,
+    error::{Result, refuse},
+};
+
+const MIB: u64 = 1 << 20;
+
+pub fn total_bytes(volumes: &[VolumeFacts]) -> u64 {
+    volumes.iter().fold(0, |sum, volume| sum.saturating_add(volume.size_bytes))
+}
+
+impl Volumes {
+    /// Returns what the source says about each volume.
+    pub(crate) async fn check_nodes(
+        &self,
+        operation: &VolumeOperation,
+    ) -> Result<Vec<VolumeFacts>> {
+        let mut sources = Vec::new();
+        for name in &operation.volumes {
+            let source = self.inspect(&operation.node_id, name).await?;
+            let target = match operation.kind() {
+                Kind::Move => self.inspect(&operation.to_node_id, name).await?,
+                _ => source.clone(),
+            };
+            check_volume(operation, name, &source, &target)?;
+            sources.push(source);
+            if operation.kind() != Kind::Import {
+                check_room(operation, &sources, &target)?;
+            }
+        }
+        Ok(sources)
+    }
+}
+
+fn check_volume(
+    operation: &VolumeOperation,
+    name: &str,
+    source: &VolumeFacts,
+    target: &VolumeFacts,
+) -> Result<()> {
+    let VolumeOperation { hostname, to_hostname, .. } = operation;
+    if !source.exists && operation.kind() != Kind::Import {
+        return refuse(format!(
+            "node {hostname} has no volume {name}; if it is not needed, unpin it"
+        ));
+    }
+    for (facts, host) in [(source, hostname), (target, to_hostname)] {
+        if let Some(container) = facts.other_containers.first() {
+            return refuse(format!(
+                "container {container} on {host} uses volume {name}, and is not a task; stop it"
+            ));
+        }
+    }
+    if target.files > 0 && !operation.may_replace && operation.kind() != Kind::Snapshot {
+        return refuse(format!(
+            "volume {name} on {to_hostname} has data; --replace deletes that data"
+        ));
+    }
+    if source.id_mapping != target.id_mapping {
+        return refuse(format!(
+            "the engines on {hostname} and {to_hostname} differ in userns-remap, so the files would get wrong owners"
+        ));
+    }
+    Ok(())
+}
+
+fn check_room(
+    operation: &VolumeOperation,
+    sources: &[VolumeFacts],
+    target: &VolumeFacts,
+) -> Result<()> {
+    let files = sources.iter().fold(0_u64, |sum, volume| sum.saturating_add(volume.files));
+    let lack = match total_bytes(sources) {
+        bytes if bytes > target.free_bytes => {
+            format!("{} MiB, and the copy needs {}", target.free_bytes / MIB, bytes.div_ceil(MIB))
+        }
+        _ if files > target.free_files => {
+            format!("{} files, and the copy has {files}", target.free_files)
+        }
+        _ => return Ok(()),
+    };
+    let advice = match operation.kind() {
+        Kind::Snapshot => "scale its services to 0, and export it without --stop",
+        _ => "free some space there",
+    };
+    refuse(format!("{} has room for {lack}; {advice}", operation.to_hostname))
+}

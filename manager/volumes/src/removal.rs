@@ -1,0 +1,61 @@
+//! `skep volume rm`.
+
+use skep_objects::{task::is_on_worker, volumes::service_name};
+use skep_proto::skep::{
+    RemoveLocalVolumeRequest, VolumeChange, VolumeCommand, VolumeCopy, volume_command::Action,
+};
+use skep_resources::{
+    delete, stored,
+    volumes::{hostname, is_pinned_on},
+};
+use skep_store::{Tables, Tx};
+
+use crate::{
+    Volumes,
+    error::{Result, VolumeError, refuse},
+    operation::tasks_on,
+    pins::check_idle,
+};
+
+impl Volumes {
+    /// Removes a volume from the node that the request names, unless it is pinned or used there.
+    pub async fn remove(&self, request: &RemoveLocalVolumeRequest) -> Result<VolumeChange> {
+        let RemoveLocalVolumeRequest { name, node_id, forget, dry_run } = request;
+        let hostname = hostname(&self.store.view(), node_id).to_owned();
+        check_unused(&self.store.view(), name, node_id)?;
+        let exists = if *forget {
+            stored::<VolumeCopy>(&self.store.view(), &[name, node_id]).is_some()
+        } else {
+            self.inspect(node_id, name).await?.exists
+        };
+        if !exists {
+            return Err(VolumeError::NotFound(format!("{name} on {hostname}")));
+        }
+        if !dry_run {
+            // The inspection may have taken long. This write also proves that the state is current.
+            let remove_record = |tx: &mut Tx| -> Result<()> {
+                check_unused(tx, name, node_id)?;
+                Ok(delete::<VolumeCopy>(tx, &[name, node_id])?)
+            };
+            self.store.update(remove_record).await?;
+            if !forget {
+                self.ask(node_id, VolumeCommand::new(Action::Remove, name, 0)).await?;
+            }
+        }
+        Ok(VolumeChange { hostname, warnings: Vec::new() })
+    }
+}
+
+fn check_unused(tables: &Tables, name: &str, node_id: &str) -> Result<()> {
+    check_idle(tables, name)?;
+    let (host, names) = (hostname(tables, node_id), [name.to_owned()]);
+    if let Some(task) = tasks_on(tables, &names, node_id).find(|task| is_on_worker(task)) {
+        return refuse(format!("{} uses volume {name} on {host}", service_name(task)));
+    }
+    if is_pinned_on(tables, name, node_id) {
+        return refuse(format!(
+            "volume {name} is pinned on {host}; to delete its data, unpin it first"
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,140 @@
+//! Which services use which volumes, and on which node.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use rand::{SeedableRng as _, rngs::StdRng};
+use skep_diagnosis::finding::shortened;
+use skep_objects::{
+    containers::tasks_of,
+    cron::as_job,
+    names,
+    quote::bare,
+    service::is_global,
+    task::{is_alive, is_on_worker},
+    task_source::TaskSource,
+    volumes::{Mounted, is_valid_name, of_slot, of_task, slots},
+};
+use skep_orchestrator::task::{Slot, new_task};
+use skep_proto::{
+    ids::NodeId,
+    sticky::required_node,
+    swarmkit::{Service, Task},
+};
+use skep_resources::volumes::{holders, hostname, pins};
+use skep_scheduler::data::node_for;
+use skep_store::Tables;
+
+use crate::error::{Result, VolumeError, refuse};
+
+/// Of a service without tasks, only so many slots are looked at.
+const IDLE_SLOTS_MAX: usize = 100;
+
+/// A task with volumes. For a service without tasks, it is the one that the service gets next.
+pub struct User {
+    pub service: Arc<Service>,
+    pub task: Task,
+    pub volumes: Vec<Mounted>,
+    /// `None` if the task may get any node.
+    pub node: Option<NodeId>,
+}
+
+impl User {
+    pub fn name(&self) -> &str {
+        names::service(&self.service)
+    }
+
+    pub fn mounts(&self, name: &str) -> bool {
+        self.volumes.iter().any(|volume| volume.name == name)
+    }
+
+    pub fn may_be_on(&self, node_id: &str) -> bool {
+        self.node.is_none_or(|node| node.as_str() == node_id)
+    }
+
+    /// Whether the task is stored, and should run until it is stopped.
+    pub fn should_run(&self) -> bool {
+        self.task.meta.is_some() && self.task.job_iteration.is_none()
+    }
+
+    /// Whether a node has the task now.
+    pub fn is_active(&self) -> bool {
+        is_on_worker(&self.task)
+    }
+}
+
+pub fn all(tables: &Tables) -> Vec<User> {
+    tables.all::<Service>().flat_map(|service| of_service(tables, service)).collect()
+}
+
+/// The users of some volumes on a node.
+pub fn of_volumes(tables: &Tables, names: &[String], node_id: &str) -> Vec<User> {
+    let mut users = all(tables);
+    users.retain(|user| user.may_be_on(node_id) && names.iter().any(|name| user.mounts(name)));
+    users
+}
+
+pub fn of_service(tables: &Tables, service: &Arc<Service>) -> Vec<User> {
+    let service = as_job(service);
+    let user = |task: &Task, node| {
+        let volumes = of_task(task);
+        (!volumes.is_empty()).then(|| User {
+            service: service.clone(),
+            task: task.clone(),
+            volumes,
+            node,
+        })
+    };
+    let alive = tasks_of(tables, &service).filter(|task| is_alive(task));
+    let mut users: Vec<User> = alive.filter_map(|task| user(task, required_node(task))).collect();
+    if let Some(spec) = &service.spec
+        && users.is_empty()
+        && !is_global(&service)
+        && !of_slot(spec, 1).is_empty()
+    {
+        // The IDs of these tasks are not used.
+        let (source, mut rng) = (TaskSource::current(&service), StdRng::seed_from_u64(0));
+        for slot in slots(spec).take(IDLE_SLOTS_MAX) {
+            let task = new_task(None, source, Slot::Number(slot), Default::default(), &mut rng);
+            users.extend(user(&task, node_for(tables, &service, &task).ok().flatten()));
+        }
+    }
+    users
+}
+
+/// The names of the services, each once.
+pub fn service_names<'u>(users: impl IntoIterator<Item = &'u User>) -> Vec<String> {
+    BTreeSet::from_iter(users.into_iter().map(|user| user.name().to_owned())).into_iter().collect()
+}
+
+/// The nodes on which tasks use the volume now, apart from those of global services.
+pub fn nodes_in_use(tables: &Tables, name: &str) -> BTreeSet<String> {
+    let users = all(tables)
+        .into_iter()
+        .filter(|user| user.is_active() && user.mounts(name) && !is_global(&user.service));
+    users.map(|user| user.task.node_id).collect()
+}
+
+/// The node that a request means: the given one, or else the only one on which the volume is
+/// pinned, used or present.
+pub fn locate(tables: &Tables, name: &str, given_node_id: &str) -> Result<String> {
+    if !is_valid_name(name) {
+        return refuse(format!("{} is not a valid name of a volume", bare(name)));
+    }
+    if !given_node_id.is_empty() {
+        return Ok(given_node_id.to_owned());
+    }
+    let mut nodes: Vec<String> = pins(tables, name)?.into_iter().map(|pin| pin.node_id).collect();
+    if nodes.is_empty() {
+        nodes.extend(nodes_in_use(tables, name));
+    }
+    if nodes.is_empty() {
+        nodes.extend(holders(tables, name).map(|node| node.id.clone()));
+    }
+    if nodes.len() > 1 {
+        let hosts = shortened(&Vec::from_iter(nodes.iter().map(|id| hostname(tables, id))));
+        return refuse(format!(
+            "volume {name} is on several nodes ({hosts}); choose one with --node"
+        ));
+    }
+    nodes.pop().ok_or_else(|| VolumeError::NotFound(name.to_owned()))
+}

@@ -1,0 +1,115 @@
+//! The named local volumes that tasks mount.
+
+use skep_proto::{
+    local_data::is_local_data,
+    swarmkit::{
+        Mount, ServiceSpec, Task, TaskSpec, mount::Type, service_spec::Mode, task_spec::Runtime,
+    },
+};
+
+/// Label of a task that must stop because its volume is locked. The value says for what.
+pub const STOP_LABEL: &str = "skep.stopped-for";
+
+/// A local volume with a name that the managers know.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mounted {
+    /// The name, with its templates filled in.
+    pub name: String,
+    /// Whether the task can only read it.
+    pub is_read_only: bool,
+}
+
+/// The volumes of a task.
+pub fn of_task(task: &Task) -> Vec<Mounted> {
+    mounted(task.spec.as_deref(), service_name(task), task.slot)
+}
+
+/// The volumes that a task in this slot gets.
+pub fn of_slot(spec: &ServiceSpec, slot: u64) -> Vec<Mounted> {
+    mounted(spec.task.as_deref(), spec_name(spec), slot)
+}
+
+/// Whether the task mounts one of these volumes.
+pub fn mounts_any(task: &Task, names: &[String]) -> bool {
+    of_task(task).iter().any(|volume| names.contains(&volume.name))
+}
+
+/// The slots of a service at its present size. One that is scaled to 0 has its first slot.
+pub fn slots(spec: &ServiceSpec) -> std::ops::RangeInclusive<u64> {
+    match spec.mode {
+        Some(Mode::Replicated(mode)) => 1..=mode.replicas.max(1),
+        Some(Mode::ReplicatedJob(mode)) => 0..=mode.total_completions.saturating_sub(1),
+        _ => 0..=0,
+    }
+}
+
+/// The name of a task's service.
+pub fn service_name(task: &Task) -> &str {
+    task.service_annotations.as_ref().map_or("", |annotations| &annotations.name)
+}
+
+/// The name in a service's spec.
+pub fn spec_name(spec: &ServiceSpec) -> &str {
+    spec.annotations.as_ref().map_or("", |annotations| &annotations.name)
+}
+
+/// Whether the task has [`STOP_LABEL`].
+pub fn must_stop(task: &Task) -> bool {
+    task.annotations.as_ref().is_some_and(|own| own.labels.contains_key(STOP_LABEL))
+}
+
+/// All mounts of a spec.
+pub fn mounts(spec: Option<&TaskSpec>) -> &[Mount] {
+    match spec.and_then(|spec| spec.runtime.as_ref()) {
+        Some(Runtime::Container(container)) => &container.mounts,
+        _ => &[],
+    }
+}
+
+/// Whether each task gets a new, empty volume for this mount.
+pub fn is_per_task(mount: &Mount) -> bool {
+    mount.r#type() == Type::Volume
+        && (mount.source.is_empty()
+            || [".Task.ID", ".Task.Name"].iter().any(|field| mount.source.contains(field)))
+}
+
+/// The first mount with local data that only a sticky slot can keep: a writable bind mount, or a
+/// volume whose name depends on the node.
+pub fn other_data(spec: Option<&TaskSpec>) -> Option<&Mount> {
+    mounts(spec).iter().find(|mount| {
+        is_local_data(mount) && !is_per_task(mount) && name(mount, "service", 1).is_none()
+    })
+}
+
+/// Whether an engine accepts this as the name of a local volume.
+pub fn is_valid_name(name: &str) -> bool {
+    name.len() <= 255
+        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c))
+}
+
+fn mounted(spec: Option<&TaskSpec>, service: &str, slot: u64) -> Vec<Mounted> {
+    let volume = |mount: &Mount| {
+        Some(Mounted { name: name(mount, service, slot)?, is_read_only: mount.readonly })
+    };
+    mounts(spec).iter().filter_map(volume).collect()
+}
+
+fn name(mount: &Mount, service: &str, slot: u64) -> Option<String> {
+    if mount.r#type() != Type::Volume || !is_local_data(mount) {
+        return None;
+    }
+    let mut parts = mount.source.split("{{");
+    let mut name = parts.next()?.to_owned();
+    for part in parts {
+        let (field, text) = part.split_once("}}")?;
+        match field.trim_matches([' ', '-']) {
+            // For slot 0, engines fill in the ID of the node.
+            ".Task.Slot" if slot > 0 => name += &slot.to_string(),
+            ".Service.Name" => name += service,
+            _ => return None,
+        }
+        name += text;
+    }
+    Some(name).filter(|name| is_valid_name(name))
+}

@@ -1,0 +1,91 @@
+//! The words for operations on volumes, and the commands for nodes.
+
+use crate::skep::{
+    LocalVolume, VolumeCommand, VolumeOperation,
+    local_volume::State,
+    volume_command::Action,
+    volume_operation::{Kind, Phase},
+};
+
+impl LocalVolume {
+    /// What is unusual about it; empty if nothing is.
+    pub fn status(&self) -> &'static str {
+        match self.state() {
+            State::NodeRemoved => "node removed",
+            State::Missing => "missing",
+            _ if self.is_old => "old copy",
+            State::NotReporting => "not reporting",
+            State::Present => "",
+        }
+    }
+}
+
+impl VolumeOperation {
+    /// Whether it is done, has failed or was cancelled.
+    pub fn has_ended(&self) -> bool {
+        self.phase() >= Phase::Done
+    }
+
+    /// Whether this volume is one of its volumes.
+    pub fn concerns(&self, name: &str) -> bool {
+        self.volumes.iter().any(|own| own == name)
+    }
+
+    /// What it does, such as `a move to node-2`.
+    pub fn purpose(&self) -> String {
+        match self.kind() {
+            Kind::Move => format!("a move to {}", self.to_hostname),
+            Kind::Snapshot => "an export".to_owned(),
+            Kind::Import => "an import".to_owned(),
+            Kind::Job => "a job".to_owned(),
+        }
+    }
+}
+
+impl Kind {
+    /// The word in lists and events.
+    pub fn word(self) -> &'static str {
+        match self {
+            Kind::Move => "move",
+            Kind::Snapshot => "export",
+            Kind::Import => "import",
+            Kind::Job => "job",
+        }
+    }
+}
+
+impl Phase {
+    /// The word in lists and events.
+    pub fn word(self) -> &'static str {
+        match self {
+            Phase::Preparing => "preparing",
+            Phase::Copying => "copying",
+            Phase::Stopping => "stopping",
+            Phase::Stopped => "stopped",
+            Phase::Starting => "starting",
+            Phase::Done => "done",
+            Phase::Failed => "failed",
+            Phase::Cancelled => "cancelled",
+        }
+    }
+}
+
+impl VolumeCommand {
+    /// A command without further parameters.
+    pub fn new(action: Action, name: &str, transfer_id: u64) -> VolumeCommand {
+        VolumeCommand {
+            action: action.into(),
+            name: name.to_owned(),
+            transfer_id,
+            ..Default::default()
+        }
+    }
+
+    /// Whether it carries the data of a volume, and so needs a connection of its own.
+    pub fn is_bulk(&self) -> bool {
+        matches!(
+            self.action(),
+            Action::Send | Action::SendLast | Action::Receive | Action::Pack | Action::Unpack
+        )
+    }
+}

@@ -121,7 +121,8 @@ async fn every_served_metric_is_documented() {
     let code = concat!(
         include_str!("../node/src/metrics.rs"),
         include_str!("../services/src/workloads/metrics.rs"),
-        include_str!("../services/src/usage/metrics.rs")
+        include_str!("../services/src/usage/metrics.rs"),
+        include_str!("../services/src/volumes/metrics.rs")
     );
     let stale: Vec<_> = documented
         .difference(&served)

@@ -10,7 +10,7 @@ use skep_objects::{
     service::{is_global, is_job},
     sticky::is_sticky,
     task::{has_failed, id, is_wanted},
-    volumes::must_stop,
+    volumes::{must_stop, of_slot},
 };
 use skep_proto::{
     ids::{NodeId, ServiceId},
@@ -102,7 +102,8 @@ impl ReconcileState {
             .iter()
             .filter(|(_, tasks)| is_sticky || tasks.iter().any(|task| is_waiting(task)));
         self.unrecorded.extend(sticky.map(|(slot, _)| SlotId { service: id, slot: *slot }));
-        if is_sticky {
+        let has_volumes = |spec| !of_slot(spec, 1).is_empty();
+        if is_sticky && service.spec.as_ref().is_some_and(has_volumes) {
             // An older version has recorded slots without pinning their volumes.
             let recorded = skep_resources::sticky::slots(tables, names::service(service));
             self.unrecorded.extend(

@@ -416,8 +416,8 @@ impl<'a> SlotState<'a> {
         matches!(self.at.slot, Slot::Node(_))
     }
 
-    /// Whether the task needs a replacement: it failed, the node that it runs on keeps no tasks, its
-    /// volume is locked, or its job has got another spec before it could start.
+    /// Whether the task needs a replacement: it failed, the node that it runs on keeps no tasks,
+    /// its volume is locked, or its job has got another spec before it could start.
     pub(super) fn is_failed(&self, task: &Task) -> bool {
         let displaced = || {
             !task.node_id.is_empty()

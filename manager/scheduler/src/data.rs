@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use skep_objects::{
     constraint::Constraints,
+    names,
     settings::ServiceSettings,
     sticky::is_sticky,
     task::{created_at, is_of_job},
@@ -72,7 +73,7 @@ pub fn node_for(
     if !task.node_id.is_empty() || mounted.is_empty() && !is_sticky {
         return Ok(labelled);
     }
-    let record = match sticky::get(tables, service_name(task), task.slot) {
+    let record = match sticky::get(tables, names::service(service), task.slot) {
         Err(_) if labelled.is_some() || !is_sticky => None,
         record => record?,
     };
@@ -113,8 +114,8 @@ pub(crate) fn record(
 ) -> Result<(), RecordError> {
     if is_sticky(tx, service) {
         // An unreadable record stays as it is. The task's label names the node.
-        if sticky::get(tx, service_name(task), task.slot).is_ok() {
-            sticky::set(tx, service_name(task), task.slot, Some(node))?;
+        if sticky::get(tx, names::service(service), task.slot).is_ok() {
+            sticky::set(tx, names::service(service), task.slot, Some(node))?;
         }
         volumes::pin_for_task(tx, task, node.as_str())?;
     }

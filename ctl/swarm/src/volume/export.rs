@@ -23,7 +23,7 @@ use super::{NodeOption, follow::until_done, slow_request, warn};
 /// Write the content of a volume as a tar archive
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  skep volume export --stop -o db.tar shop_db\n  skep volume export uploads | gzip > uploads.tar.gz"
+    after_help = "Examples:\n  skep volume export --stop -o db.tar shop_db\n  skep volume export uploads > uploads.tar"
 )]
 pub struct Export {
     #[command(flatten)]

@@ -37,7 +37,7 @@ type Input = Box<dyn Read + Send>;
 /// The volume changes in one step, after the whole archive has arrived.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  skep volume import --node node-2 shop_db db.tar\n  skep volume import --replace --stop shop_db < db.tar.gz"
+    after_help = "Examples:\n  skep volume import --node node-2 shop_db db.tar\n  skep volume import --replace --stop shop_db db.tar.gz"
 )]
 pub struct Import {
     #[command(flatten)]

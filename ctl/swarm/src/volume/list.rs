@@ -30,6 +30,7 @@ const COLUMNS: &[Column] = &[
 
 /// List the local volumes of all nodes
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  skep volume ls --node node-2")]
 pub struct List {
     /// Only the volumes of this node
     #[arg(long, value_name = "NODE", add = NameArg::NODE)]

@@ -12,6 +12,9 @@ use super::{NodeOption, warn};
 ///
 /// No task is restarted, and no data is copied. A pin on another node is replaced.
 #[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  skep volume pin shop_db\n  skep volume pin --node node-2 shop_db"
+)]
 pub struct Pin {
     #[command(flatten)]
     node: NodeOption,

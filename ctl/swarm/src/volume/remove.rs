@@ -9,6 +9,7 @@ use super::{pin::print, slow_request};
 ///
 /// It must not be pinned or in use there. The containers of its old tasks are removed with it.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  skep volume rm --node node-1 shop_db")]
 pub struct Remove {
     /// Node to delete it on
     #[arg(long, value_name = "NODE", add = NameArg::NODE)]

@@ -49,7 +49,8 @@ fn change_one(path: &Path, other: &Path, rng: &mut StdRng) -> io::Result<()> {
         0..3 => fs::create_dir(path),
         3 => fs::remove_file(path).or_else(|_| fs::remove_dir_all(path)),
         4 => fs::rename(other, path),
-        5 | 6 => fs::hard_link(other, path),
+        // GNU tar keeps no hard links between pipes.
+        5 | 6 if other.is_file() || other.is_symlink() => fs::hard_link(other, path),
         7 => symlink("missing/".repeat(rng.random_range(1..20)), path),
         8 => Ok(mknodat(CWD, path, FileType::Fifo, Mode::RWXU, 0)?),
         9 => lchown(path, Some(rng.random_range(0..5_000_000)), Some(70)),

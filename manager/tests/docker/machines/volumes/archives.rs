@@ -24,7 +24,7 @@ async fn a_volume_is_exported_imported_and_drained_whole() {
         "skep volume pin --node {there} files && skep service create --quiet --no-resolve-image --name app \
          --update-monitor 100ms --stop-signal KILL --mount src=files,dst=/files {IMAGE} sleep 9999"
     ));
-    let events = manager.converse("skep events --filter type=volume-operation");
+    let events = manager.converse("skep events --type volume-operation");
 
     assert!(
         manager

@@ -67,7 +67,7 @@ impl<'a> Scene<'a> {
         source.sh("docker volume create pg && chown nobody docker/volumes/pg/_data");
         leader.sh(&format!(
             "skep volume pin --force --node {} pg && skep service create --detach --no-resolve-image --name db --sticky \
-             --user nobody --stop-grace-period 1m --publish mode=host,published=5432,target=5432 \
+             --user $(id -u nobody) --stop-grace-period 1m --publish mode=host,published=5432,target=5432 \
              --mount src=pg,dst=/data {mounts} {IMAGE} /bin/sh -c '{SERVER}'", source.host().name()
         ));
         let program = leader.sh("ls /usr/lib/postgresql/*/bin/psql | tail -n 1");

@@ -48,7 +48,7 @@ async fn a_backup_is_restored_onto_a_new_machine() {
     let log = "skep exec shop_db cat /var/lib/postgresql/data/log | xargs";
 
     // Without a repository the job fails, and the database starts again all the same.
-    assert_eq!(manager.try_sh("skep service run shop_backup").0, 1);
+    assert_eq!(manager.try_sh("skep service run shop_backup").0, 3);
     manager.sh_until(log, "started stopped started");
     assert_eq!(manager.sh("skep volume ls --format '{{.LastBackup}}' shop_data"), "never");
     manager.sh(&format!(

@@ -152,7 +152,9 @@ async fn inspect_shows_the_same_as_docker_inspect() {
     let (theirs, ours) = (theirs.without_empty(), ours.without_empty());
     let differences = differences(&theirs, &ours, ALLOWED);
     assert!(differences.is_empty(), "- docker, + skep\n{}", differences.join("\n"));
-    assert_eq!(unused(&theirs, &ours, ALLOWED), Vec::<String>::new());
+    if !*skep_testkit::docker_hosts::IS_NEWER_ENGINE {
+        assert_eq!(unused(&theirs, &ours, ALLOWED), Vec::<String>::new());
+    }
 
     let different = exact::differences(engine, &control, &found).await;
     assert!(different.is_empty(), "- engine, + skep-docker\n{}", different.join("\n"));

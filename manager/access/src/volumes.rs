@@ -36,3 +36,50 @@ impl Visible for VolumeOperation {
 fn sees(scope: &Scope<'_>, name: &str) -> bool {
     service(scope.tables, name).is_some_and(|service| scope.may(View, stack_of(service)))
 }
+
+#[cfg(test)]
+mod tests {
+    use skep_objects::labels::STACK;
+    use skep_proto::{
+        skep::{Grant, Role, VolumePin},
+        swarmkit::{Annotations, Service, ServiceSpec},
+    };
+    use skep_store::{Store, solo::lead_alone};
+
+    use super::*;
+    use crate::Principal;
+
+    #[tokio::test]
+    async fn a_viewer_of_a_stack_sees_only_its_own_volumes_and_services() {
+        let store = Store::system();
+        let _leader = lead_alone(&store);
+        for stack in ["shop", "blog"] {
+            let labels = [(STACK.to_owned(), stack.to_owned())].into();
+            let annotations =
+                Some(Annotations { name: format!("{stack}_db"), labels, ..Default::default() });
+            let spec = Some(ServiceSpec { annotations, ..Default::default() });
+            store
+                .update(|tx| tx.create(Service { id: stack.into(), spec, ..Default::default() }))
+                .await
+                .unwrap();
+        }
+        let grants = vec![Grant { role: Role::Viewer.into(), stack: "shop".into() }];
+        let view = store.view();
+        let principal =
+            Principal { name: "ann".into(), grants, credential: String::new(), expires_at: None };
+        let shown = |services: &[&str]| {
+            let service_names: Vec<String> = services.iter().map(|name| (*name).into()).collect();
+            let operation = Some(VolumeOperation {
+                service_names: service_names.clone(),
+                ..Default::default()
+            });
+            let pin = Some(VolumePin { service_name: "blog_db".into(), ..Default::default() });
+            let mut volume = LocalVolume { service_names, operation, pin, ..Default::default() };
+            volume
+                .show(&Scope { tables: &view, principal: &principal })
+                .then(|| format!("{volume:?}"))
+        };
+        assert_eq!([shown(&[]), shown(&["blog_db"])], [None, None]);
+        assert!(!shown(&["shop_db", "blog_db"]).unwrap().contains("blog"));
+    }
+}

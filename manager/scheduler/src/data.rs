@@ -79,6 +79,8 @@ pub fn node_for(
     };
     let slot = DataOfSlot { tables, task, mounted, is_sticky, record };
     if let Some(recorded) = slot.recorded_node().filter(|_| is_sticky) {
+        // The label may be older than a move of the pins.
+        let labelled = labelled.filter(|node| !slot.has_pin_on(recorded) || slot.has_pin_on(*node));
         return slot.check_pins(labelled.unwrap_or(recorded)).map(Some);
     }
     let candidates = slot.common_pins(&ServiceSettings::of_service(service))?;
@@ -140,6 +142,10 @@ impl DataOfSlot<'_> {
     /// The position of the slot in its service, from 0.
     fn index(&self) -> usize {
         self.task.slot.saturating_sub((!is_of_job(self.task)).into()) as usize
+    }
+
+    fn has_pin_on(&self, node: NodeId) -> bool {
+        self.mounted.iter().any(|own| volumes::is_pinned_on(self.tables, &own.name, node.as_str()))
     }
 
     fn check_pins(&self, node: NodeId) -> Result<NodeId, DataWait> {

@@ -4,13 +4,15 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use skep_diagnosis::finding::shortened;
 use skep_objects::{
+    containers::tasks_of,
     names,
     node::{machines, runs_tasks},
     settings::ServiceSettings,
+    task::state,
 };
 use skep_proto::{
     skep::{LocalVolume, VolumeCopy, VolumePin, local_volume::State, volume_operation::Phase},
-    swarmkit::{Node, Service},
+    swarmkit::{Node, Service, Task, TaskState},
 };
 use skep_resources::{get, job_schedule, list, volumes};
 use skep_store::Tables;
@@ -102,10 +104,24 @@ fn add_users(tables: &Tables, volume: &mut LocalVolume, users: &[&User]) {
     let backups = users.iter().copied().filter(saves);
     let times = backups
         .clone()
+        .filter(|user| !has_saved_another_copy(tables, &user.service, volume))
         .filter_map(|user| job_schedule::get(tables, &user.service.id).ok()?.last_success_at);
     volume.last_backup_at = times.max_by_key(|time| time.seconds);
     volume.backup_names = service_names(backups);
     volume.service_names = service_names(users.iter().copied());
+}
+
+/// Whether the last good run of a job was on a node whose data has not moved here.
+fn has_saved_another_copy(tables: &Tables, job: &Service, volume: &LocalVolume) -> bool {
+    let complete = Vec::from_iter(
+        tasks_of(tables, job).filter(|task| state(task) == TaskState::Complete as i32),
+    );
+    let run = |task: &Task| task.job_iteration.map(|iteration| iteration.index);
+    let last = complete.iter().map(|task| run(task)).max();
+    let ran_on = |node_id: &str| {
+        complete.iter().any(|task| Some(run(task)) == last && task.node_id == node_id)
+    };
+    !ran_on(&volume.node_id) && volumes::holders(tables, &volume.name).any(|node| ran_on(&node.id))
 }
 
 /// Names the nodes that do not report their volumes, with a sentence for each cause.

@@ -52,7 +52,11 @@ pub fn no_input() -> Data {
 /// Why a node reports no volumes, and what to do.
 pub fn why_silent<'s>(samples: &'s Samples, node: &Node) -> Option<&'s str> {
     let is_silent = samples.of_node(node).is_none_or(|report| report.volumes.is_none());
-    is_silent.then(|| samples.obstacle(node).unwrap_or("skepd there is starting, or too old"))
+    is_silent.then(|| {
+        samples
+            .obstacle(node)
+            .unwrap_or("Docker there does not answer, or skepd there is starting or too old")
+    })
 }
 
 /// Checks that a node takes commands.

@@ -56,10 +56,12 @@ pub fn pin(tx: &mut Tx, samples: &Samples, request: &PinVolumeRequest) -> Result
             "{service} runs on another node, with another volume {name}; its next task follows the pin"
         )
     };
-    let warnings = service_names(users::all(tx).iter().filter(is_elsewhere))
-        .into_iter()
-        .map(warning)
-        .collect();
+    let mut warnings = Vec::from_iter(
+        service_names(users::all(tx).iter().filter(is_elsewhere)).into_iter().map(warning),
+    );
+    if !request.add && replaced.is_none() {
+        warnings.extend(other_pins(tx, name, host));
+    }
     if !request.dry_run {
         match replaced {
             Some(pin) => relocate(tx, &pin, node_id.parse().ok())?,
@@ -117,10 +119,18 @@ pub fn unpin(tx: &mut Tx, request: &UnpinVolumeRequest) -> Result<VolumeChange> 
     if !request.dry_run {
         update_waiting_tasks(tx, std::slice::from_ref(name))?;
     }
-    let warnings = vec![format!(
+    let mut warnings = vec![format!(
         "tasks that mount {name} may then start on another node, without the data on {host}"
     )];
+    warnings.extend(other_pins(tx, name, &host));
     Ok(VolumeChange { hostname: host, warnings })
+}
+
+/// A warning about the pins that a change on this host leaves as they are.
+fn other_pins(tables: &Tables, name: &str, host: &str) -> Option<String> {
+    let pins = volumes::pins(tables, name).ok()?;
+    let hosts = Vec::from_iter(pins.iter().map(|pin| &pin.hostname).filter(|own| *own != host));
+    (!hosts.is_empty()).then(|| format!("volume {name} stays pinned on {}, so tasks may use the data there; see 'skep volume unpin --node'", shortened(&hosts)))
 }
 
 fn running(tables: &Tables, pin: &VolumePin, counts: impl Fn(&User) -> bool) -> Vec<String> {

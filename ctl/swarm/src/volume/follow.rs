@@ -112,6 +112,8 @@ pub fn progress(operation: &VolumeOperation) -> String {
         (Phase::Copying, _) => {
             format!("copying, {} of {}", bytes(*copied_bytes), bytes(*size_bytes))
         }
+        (Phase::Stopping, _) if service_names.is_empty() => "locking".into(),
+        (Phase::Starting, _) if service_names.is_empty() => "unlocking".into(),
         (Phase::Stopping, _) => format!("stopping {services}"),
         (Phase::Stopped, Kind::Move | Kind::Snapshot) => {
             "copying the last changes, and verifying".into()

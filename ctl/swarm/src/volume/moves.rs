@@ -124,13 +124,13 @@ impl Cancel {
         let request = connection.request(CancelVolumeOperationsRequest { name: name.clone() });
         let reply = connection.volumes().cancel_volume_operations(request).await;
         for operation in reply
-            .map_err(Failure::call(format!("cancel the work on {name}")))?
+            .map_err(Failure::call(format!("cancel the operation on {name}")))?
             .into_inner()
             .operations
         {
             let ended =
                 until_ended(connection, &operation, &WaitOptions::until_converged(true)).await?;
-            let what = format!("the {} of {name}", ended.kind().word());
+            let what = format!("the {} of {}", ended.kind().word(), ended.volumes.join(", "));
             if ended.phase() == Phase::Done {
                 return Err(Failure::Invalid(format!(
                     "{what} was done before it could be cancelled"

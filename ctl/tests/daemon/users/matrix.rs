@@ -38,7 +38,8 @@ const WEAKEST: [(Role, &str); 6] = [
     (
         Role::Viewer,
         "GetSecret ListSecrets GetConfig ListConfigs ListResources WaitDeployment Diagnose ListMoves Usage GetRaftStatus Explain \
-        WatchSummaries GetPolicy ListRevisions ListRuns ListContainers GetUsage GetUsageHistory",
+        WatchSummaries GetPolicy ListRevisions ListRuns ListContainers GetUsage GetUsageHistory ListLocalVolumes \
+         ListVolumeOperations",
     ),
     (Role::LogReader, "SubscribeLogs GetStream"),
     (Role::Debugger, "Exec Copy Forward"),

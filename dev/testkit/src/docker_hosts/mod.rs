@@ -57,6 +57,12 @@ pub enum HostsError {
     },
 }
 
+/// Tests list their differences from Engine 20.10. A newer one lacks some, and has others.
+pub static IS_NEWER_ENGINE: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| {
+    let version = crate::command::run(std::process::Command::new("dockerd").arg("--version"));
+    version.is_ok_and(|version| !version.contains("version 20.10"))
+});
+
 /// What is missing to run Docker hosts here; `None` if nothing is.
 pub fn missing() -> Option<String> {
     requirements::missing("Docker hosts", PROGRAMS)

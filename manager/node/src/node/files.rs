@@ -122,6 +122,17 @@ impl NodeFiles {
         read_small(&self.listen_ip()).ok()?.trim().parse().ok()
     }
 
+    /// Fails if that address was saved and cannot be read. The node must not open all addresses.
+    pub fn check_listen_ip(&self) -> Result<(), NodeError> {
+        if self.listen_ip().exists() && self.read_listen_ip().is_none() {
+            return Err(failed(
+                &self.listen_ip(),
+                "has no valid address; write the one to listen on into it".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+
     /// Saves that address.
     pub fn write_listen_ip(&self, ip: IpAddr) -> Result<(), NodeError> {
         self.write_line(self.listen_ip(), &ip.to_string())
@@ -422,5 +433,14 @@ mod tests {
         assert!(error.contains("in use by another skepd"), "{error}");
         drop(lock);
         files.claim().unwrap();
+    }
+
+    #[test]
+    fn a_damaged_listen_address_is_an_error() {
+        let folder = tempfile::tempdir().unwrap();
+        let files = NodeFiles::new(folder.path());
+        assert!(files.check_listen_ip().is_ok());
+        fs::write(files.listen_ip(), "10.0.").unwrap();
+        assert!(files.check_listen_ip().is_err());
     }
 }

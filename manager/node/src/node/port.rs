@@ -88,7 +88,10 @@ impl PortBinder<'_> {
     async fn bind(&self, port: u16, fallback: Option<u16>) -> Result<Remote, NodeError> {
         let (mut addr, fallback) = match self.config.listen {
             Some(addr) => (addr, None),
-            None => (SocketAddr::new(self.config.listen_ip(), port), fallback),
+            None => {
+                self.files.check_listen_ip()?;
+                (SocketAddr::new(self.config.listen_ip(), port), fallback)
+            }
         };
         let mut bound = Remote::bind(addr, self.security).await;
         if let (Err(error), Some(fallback)) = (&bound, fallback)

@@ -181,18 +181,22 @@ pub fn data_hints(tables: &Tables, task: &Task) -> Option<Vec<String>> {
     }
     let (node, name) =
         (pinned_node(task)?, names::service(tables.get_text::<Service>(&task.service_id)?));
-    let pin = of_task(task)
+    let pins: Vec<_> = of_task(task)
         .iter()
-        .find_map(|volume| volumes::pin(tables, &volume.name, node.as_str()).ok()?);
+        .filter_map(|volume| volumes::pin(tables, &volume.name, node.as_str()).ok()?)
+        .collect();
+    let pin = pins.first();
     let slot = skep_resources::sticky::get(tables, name, task.slot)
         .ok()?
         .filter(|record| record.node_id == node.as_str());
     let is_up = tables.get::<Node>(&node).is_some_and(|node| !is_lost(node));
-    let mut hints = Vec::from_iter(pin.iter().filter(|_| is_up).map(|pin| {
-        format!("to move it with its data, run `skep volume move {} --to NODE`", pin.name)
-    }));
+    let mut hints = Vec::new();
+    if is_up && pin.is_some() {
+        let names = Vec::from_iter(pins.iter().map(|pin| pin.name.as_str())).join(" ");
+        hints.push(format!("to move it with its data, run `skep volume move {names} --to NODE`"));
+    }
     match (slot, pin) {
-        (Some(slot), pin) if pin.as_ref().is_none_or(|pin| pin.service_name == name) => {
+        (Some(slot), pin) if pin.is_none_or(|pin| pin.service_name == name) => {
             hints.extend(release_hints(tables, &slot))
         }
         (_, Some(pin)) => hints.extend([

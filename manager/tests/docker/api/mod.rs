@@ -10,14 +10,11 @@ mod side;
 
 use std::{
     path::{Path, PathBuf},
-    process,
-    sync::LazyLock,
     thread,
 };
 
 use skep_testkit::{
-    command::run,
-    docker_hosts::DockerHost,
+    docker_hosts::{DockerHost, IS_NEWER_ENGINE},
     skepd_process::{Skepd, SkepdOptions},
 };
 use tokio::task::block_in_place;
@@ -34,11 +31,6 @@ const SKEPD: &str = env!("CARGO_BIN_EXE_skepd");
 const TOGETHER_MAX: usize = 4;
 /// What the errors of a manager begin with.
 pub const ERROR: &str = "Error response from daemon: ";
-
-/// The scripts list the differences from Engine 20.10. A newer one lacks some, and has others.
-pub static IS_NEWER_ENGINE: LazyLock<bool> = LazyLock::new(|| {
-    !run(process::Command::new("dockerd").arg("--version")).unwrap().contains("version 20.10")
-});
 
 #[tokio::test(flavor = "multi_thread")]
 async fn docker_commands_print_what_they_do_with_a_stock_manager() {

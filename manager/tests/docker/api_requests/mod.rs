@@ -14,7 +14,6 @@ use tokio::task::block_in_place;
 use self::exchange::Side;
 use crate::docker::{
     api::{
-        IS_NEWER_ENGINE,
         kinds::Kinds,
         only_in_one,
         script::{self, Command},
@@ -42,7 +41,7 @@ async fn requests_are_answered_as_by_a_stock_manager() {
         requests.iter().filter_map(|request| difference(request, &kinds, &stock, &ours)).collect()
     });
     assert!(found.is_empty(), "{} answers differ:\n{}", found.len(), found.join("\n"));
-    if !*IS_NEWER_ENGINE {
+    if !*skep_testkit::docker_hosts::IS_NEWER_ENGINE {
         assert_eq!(kinds.unseen(), BTreeSet::new(), "these do not differ any more");
     }
 }

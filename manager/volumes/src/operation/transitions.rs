@@ -96,7 +96,7 @@ pub fn move_pins(tx: &mut Tx, operation: &VolumeOperation, from: &str, to: &str)
             )?;
         }
     }
-    Ok(())
+    Ok(update_waiting_tasks(tx, &operation.volumes)?)
 }
 
 /// Has the orchestrator replace these tasks, whatever their restart policy.

@@ -49,12 +49,12 @@ pub fn pins(tables: &Tables, operation: &VolumeOperation) -> Result<()> {
         let in_use = nodes_in_use(tables, name);
         if is_pinned(tables, name) && !is_pinned_on(tables, name, node_id) {
             return refuse(format!(
-                "volume {name} is not pinned on {hostname}, but on another node; see 'skep volume pin'"
+                "volume {name} is not pinned on {hostname}, but on another node; 'skep volume ls {name}' shows which"
             ));
         }
         if !is_pinned(tables, name) && !in_use.is_empty() && !in_use.contains(node_id) {
             return refuse(format!(
-                "volume {name} is not in use on {hostname}, but on another node; see 'skep volume pin'"
+                "volume {name} is not in use on {hostname}, but on another node; 'skep volume ls {name}' shows which"
             ));
         }
         if operation.kind() == Kind::Move
@@ -168,7 +168,7 @@ fn fit(tables: &Tables, operation: &VolumeOperation, users: &[User]) -> Result<(
         if let Some(rejection) = placement.rejections.iter().flat_map(|filter| &filter.nodes).next()
         {
             return refuse(format!(
-                "{} cannot run on {to_hostname}: {}",
+                "{} cannot run on {to_hostname}: {}; choose another node, or pin the volume and change the service",
                 user.name(),
                 rejection.detail
             ));

@@ -49,7 +49,7 @@ impl Volumes {
         (operation.transfer_id, operation.may_replace) = (request.transfer_id, request.replace);
         if !request.stop && !operation.service_names.is_empty() {
             return refuse(format!(
-                "volume {name} is in use by {}; --stop restarts that with the new data",
+                "volume {name} is in use by {}; add --stop to restart its tasks with the new data",
                 shortened(&operation.service_names)
             ));
         }

@@ -57,7 +57,7 @@ fn check_volume(
     }
     if target.files > 0 && !operation.may_replace && operation.kind() != Kind::Snapshot {
         return refuse(format!(
-            "volume {name} on {to_hostname} has data; --replace deletes that data"
+            "volume {name} on {to_hostname} has data; --replace deletes that data, and so does 'skep volume rm --node {to_hostname} {name}'"
         ));
     }
     if source.id_mapping != target.id_mapping {

@@ -8,13 +8,18 @@ use skep_diagnosis::{
     finding::{command, shortened},
 };
 use skep_input::duration::duration_text;
-use skep_objects::{autoscale::replicas, containers::service, service::is_global};
+use skep_objects::{
+    autoscale::replicas,
+    containers::service,
+    names,
+    service::{is_global, is_job},
+};
 use skep_proto::{
     local_data::needs_local_data,
     skep::{LocalVolume, local_volume::State, volume_operation::Phase},
     swarmkit::Service,
 };
-use skep_shapes::words::capitalized;
+
 use skep_store::Tables;
 use skep_volumes::listing;
 
@@ -59,7 +64,11 @@ fn split(copies: &[LocalVolume], users: &[&Service]) -> Option<Finding> {
         |copy: &&LocalVolume| !copy.is_old && (copy.pin.is_some() || copy.size_bytes != Some(0));
     let with_data: Vec<&LocalVolume> = copies.iter().filter(counts).collect();
     // Several services may have a volume each under one name.
-    let is_intended = |copy: &&LocalVolume| copy.pin.is_some() && !copy.service_names.is_empty();
+    let is_intended = |copy: &&LocalVolume| {
+        let uses =
+            |user: &&Service| copy.service_names.iter().any(|name| name == names::service(user));
+        copy.pin.is_some() && users.iter().any(|user| !is_job(user) && uses(user))
+    };
     if with_data.len() < 2
         || with_data.iter().all(is_intended)
         || users.iter().any(has_several)
@@ -160,10 +169,11 @@ fn operation(volume: &LocalVolume, now: i64) -> Option<Finding> {
         );
     }
     let is_recent = now.saturating_sub(operation.created_at?.seconds) < FAILURE_SECONDS;
-    (operation.phase() == Phase::Failed && is_recent).then(|| {
+    let is_first = operation.volumes.first() == Some(name);
+    (operation.phase() == Phase::Failed && is_recent && is_first).then(|| {
         finding(
-            format!("volume {name}: {} has failed", operation.purpose()),
-            format!("{}.", capitalized(&operation.message)),
+            format!("volume {}: {} has failed", operation.volumes.join(", "), operation.purpose()),
+            format!("The cause: {}.", operation.message),
         )
     })
 }

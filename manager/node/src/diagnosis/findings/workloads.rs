@@ -40,7 +40,7 @@ pub fn sticky_slots(facts: &Facts<'_>) -> Vec<Finding> {
         let hints = notes::data_hints(tables, task)?;
         let why = task.status.as_ref().map(|status| &status.err).filter(|why| !why.is_empty())?;
         let advice = format!("Bring the node back; or {}.", hints.join("; or "));
-        let what = format!("sticky task {}: {why}", names::task(task));
+        let what = format!("task {}: {why}", names::task(task));
         Some(
             Finding::new("sticky-slots", Severity::Warning, what, advice)
                 .objects([&task.service_id]),

@@ -3,11 +3,11 @@
 use skep_proto::swarmkit::{
     IpamConfig, NetworkAttachmentConfig, PortConfig, TaskState, port_config,
 };
+use skep_testkit::docker_hosts::IS_NEWER_ENGINE;
 use tokio::task::block_in_place;
 
 use super::side::{Side, plain_task};
 use crate::docker::{
-    api::IS_NEWER_ENGINE,
     networks::spec::{Network, overlay},
     services::spec::{IMAGE, Spec, replicated},
     support::docker,

@@ -27,7 +27,7 @@ use crate::docker::{
         scene::{SERVICE_LABEL, describe, running, state},
         spec::Spec,
     },
-    support::{ENGINE_LIMIT, docker, identity_of},
+    support::{ENGINE_LIMIT, identity_of},
 };
 
 pub struct Side<'a> {
@@ -276,10 +276,14 @@ impl<'a> Side<'a> {
     /// and, if expected, a service.
     pub async fn describe_engine(&mut self, step: &str, network: &str, has_services: bool) {
         let inspected = self.wait("the engine to know the network", async |side| {
-            let text = docker(side.worker, &["network", "inspect", "--verbose", network]);
+            // Version 29 of `docker` cannot parse an older engine's answer to `--verbose`.
+            let mut curl = std::process::Command::new("curl");
+            curl.args(["--silent", "--fail", "--unix-socket"]).arg(side.worker.socket());
+            curl.arg(format!("http://docker/networks/{network}?verbose=true"));
+            let text = tokio::task::block_in_place(|| skep_testkit::command::run(&mut curl));
             let text = text.map_err(|error| error.to_string())?;
             let value: Value = serde_json::from_str(&text).map_err(|error| error.to_string())?;
-            let fields = value[0].as_object().cloned().ok_or("it printed no object")?;
+            let fields = value.as_object().cloned().ok_or("it printed no object")?;
             let is_balancer = |container: &Value| {
                 container["Name"].as_str().is_some_and(|name| name.ends_with("-endpoint"))
             };

@@ -162,3 +162,13 @@ async fn warnings_follow_the_nodes_that_constraints_allow() {
     world.change("db", |spec| label(spec, STICKY[0])).await;
     world.assert_explained("job", "its constraints exclude node1");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_one_pin_names_the_others() {
+    let world = crowded(user("db", 1, STICKY)).await;
+    world.change("db", |spec| scale(spec, 2)).await;
+    let request =
+        PinVolumeRequest { name: "data".into(), node_id: "node1".into(), ..Default::default() };
+    let change = world.store.update(|tx| pins::pin(tx, &Default::default(), &request)).await;
+    assert!(change.unwrap().warnings[0].contains("stays pinned on node2"));
+}

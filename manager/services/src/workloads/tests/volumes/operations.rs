@@ -34,7 +34,7 @@ impl Nodes for FakeNodes {
     }
 }
 
-/// A database on node1 that is neither sticky nor restarted by its policy.
+/// A database on node1. By default it is neither sticky nor restarted by its policy.
 struct Scene {
     world: World,
     nodes: Arc<FakeNodes>,
@@ -44,8 +44,11 @@ struct Scene {
 
 impl Scene {
     async fn new() -> Scene {
-        let (world, nodes) =
-            (crowded(without_restarts(user("db", 1, &[]))).await, Arc::<FakeNodes>::default());
+        Scene::of(without_restarts(user("db", 1, &[]))).await
+    }
+
+    async fn of(database: Wanted) -> Scene {
+        let (world, nodes) = (crowded(database).await, Arc::<FakeNodes>::default());
         let reports = world.reports.clone();
         let volumes =
             Volumes { store: world.store.clone(), reports: reports.clone(), nodes: nodes.clone() };
@@ -202,5 +205,29 @@ async fn the_service_starts_again_after_each_end_of_a_job() {
             assert!(scene.world.tasks("job").iter().all(|task| !is_alive(task)));
         }
         assert_eq!(scene.world.starts("db"), 2);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_undone_move_leaves_a_sticky_service_with_one_pin() {
+    for delay in 10..30 {
+        let scene = Scene::of(user("db", 1, STICKY)).await;
+        let world = &scene.world;
+        scene.start_move().await.unwrap();
+        scene.until(Phase::Starting).await;
+        tokio::time::sleep(Duration::from_millis(delay)).await;
+        let new = world.tasks("db").into_iter().find(|task| task.node_id == "node2").unwrap();
+        world.end(&new, TaskState::Rejected).await;
+        scene.assert_end(Phase::Failed, "stay on node1", "node1").await;
+        assert_eq!(world.pins().len(), 1);
+
+        // A replacement that was made for the target, and is assigned after the undo.
+        let (view, waiting) =
+            (world.store.view(), Task { node_id: String::new(), ..Task::clone(&new) });
+        let service = skep_objects::containers::service(&view, "db").unwrap();
+        assert_eq!(
+            skep_scheduler::data::node_for(&view, service, &waiting),
+            Ok("node1".parse().ok())
+        );
     }
 }

@@ -14,15 +14,12 @@ use tonic::transport::Channel;
 
 use crate::docker::ENGINE_LIMIT;
 
-/// The version of the API that the engine has.
-const MINOR: u32 = 41;
-
 fn text(shape: impl Serialize) -> String {
     serde_json::to_string(&shape).unwrap()
 }
 
 /// The object as `skep-docker` answers it.
-async fn own(control: &mut ControlClient<Channel>, kind: &str, id: &str) -> String {
+async fn own(control: &mut ControlClient<Channel>, kind: &str, id: &str, minor: u32) -> String {
     let id = id.to_owned();
     match kind {
         "service" => {
@@ -44,7 +41,7 @@ async fn own(control: &mut ControlClient<Channel>, kind: &str, id: &str) -> Stri
             let request = GetNetworkRequest { network_id: id, ..Default::default() };
             let network = control.get_network(request).await.unwrap().into_inner().network.unwrap();
             let mut shape = shapes::Network::from(&network);
-            shape.for_version(MINOR);
+            shape.for_version(minor);
             text(shape)
         }
         "secret" => {
@@ -73,6 +70,8 @@ pub async fn differences(
     control: &ControlClient<Channel>,
     found: &[(&'static str, String)],
 ) -> Vec<String> {
+    let version = block_in_place(|| engine.docker(&["version", "--format={{.Server.APIVersion}}"]));
+    let minor = version.unwrap().trim().strip_prefix("1.").unwrap().parse().unwrap();
     let mut different = Vec::new();
     for (kind, name) in found.iter().cloned().chain([("cluster", String::new())]) {
         let words: Vec<&str> = match kind {
@@ -91,10 +90,12 @@ pub async fn differences(
         let both = wait::until("an object that stays as it is", ENGINE_LIMIT, async || {
             let before = ask();
             let id = before["ID"].as_str().or(before["Id"].as_str()).unwrap();
-            let own = own(&mut control, kind, id).await;
+            let own = own(&mut control, kind, id, minor).await;
             if ask() == before { Ok([before.to_string(), own]) } else { Err("it changes") }
         });
         let [theirs, own] = both.await.unwrap();
+        // Newer engines have this field for cluster volumes.
+        let theirs = theirs.replace(r#","Volumes":null"#, "");
         if theirs != own {
             different.push(format!("{kind} {name}\n- {theirs}\n+ {own}"));
         }

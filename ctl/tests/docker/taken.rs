@@ -9,7 +9,7 @@ use skep_proto::swarmkit::{
     GetNetworkRequest, GetServiceRequest, NetworkSpec, ServiceSpec, control_client::ControlClient,
 };
 use skep_shapes::{self as shapes, json::read};
-use skep_testkit::docker_hosts::DockerHost;
+use skep_testkit::docker_hosts::{DockerHost, IS_NEWER_ENGINE};
 use tokio::net::UnixStream;
 use tonic::transport::Channel;
 
@@ -105,6 +105,17 @@ fn taken(body: &str) -> Result<ServiceSpec, String> {
     spec.try_into().map_err(|error: shapes::SpecError| error.to_string())
 }
 
+/// Newer engines store some empty values differently, and have other words for invalid JSON.
+fn is_equivalent(own: &Result<ServiceSpec, String>, theirs: &Result<ServiceSpec, String>) -> bool {
+    match (own, theirs) {
+        (Ok(own), Ok(theirs)) => {
+            shapes::ServiceSpec::from(own) == shapes::ServiceSpec::from(theirs)
+        }
+        (Err(_), Err(theirs)) => theirs.starts_with("invalid JSON: "),
+        _ => false,
+    }
+}
+
 /// What becomes another message, or is refused with other words.
 pub async fn differences(engine: &DockerHost, control: &ControlClient<Channel>) -> Vec<String> {
     let mut different = Vec::new();
@@ -120,7 +131,7 @@ pub async fn differences(engine: &DockerHost, control: &ControlClient<Channel>) 
             }
             None => Err(answer["message"].as_str().unwrap_or_default().to_owned()),
         };
-        if own != theirs {
+        if own != theirs && !(*IS_NEWER_ENGINE && is_equivalent(&own, &theirs)) {
             different.push(format!("{body}\n- {theirs:?}\n+ {own:?}"));
         }
     }

@@ -13,7 +13,7 @@ use skep_proto::{
         service_spec::Mode, task_spec::Runtime,
     },
 };
-use skep_shapes::image::ImageReference;
+use skep_shapes::{HealthConfig, Mount, image::ImageReference};
 use skep_store::Tables;
 
 use crate::{
@@ -136,6 +136,7 @@ pub fn keep_what_files_lack(spec: &mut ServiceSpec, live: &ServiceSpec) {
     let (Some(task), Some(live_task)) = (&mut spec.task, &live.task) else { return };
     task.force_update = live_task.force_update;
     let (Some(container), Some(live)) = (container(task), container_of(live_task)) else { return };
+    keep_stored_forms(container, live);
     if container.pull_options.is_none() {
         container.pull_options.clone_from(&live.pull_options);
     }
@@ -154,6 +155,18 @@ pub fn keep_what_files_lack(spec: &mut ServiceSpec, live: &ServiceSpec) {
     let platforms: Vec<_> = platforms.cloned().collect();
     if !platforms.is_empty() && task.placement.as_ref().is_none_or(|own| own.platforms.is_empty()) {
         task.placement.get_or_insert_default().platforms = platforms;
+    }
+}
+
+/// Engine versions store an unset start interval, and a tmpfs without options, in different ways.
+fn keep_stored_forms(container: &mut ContainerSpec, live: &ContainerSpec) {
+    if container.healthcheck.as_ref().map(HealthConfig::from)
+        == live.healthcheck.as_ref().map(HealthConfig::from)
+    {
+        container.healthcheck.clone_from(&live.healthcheck);
+    }
+    if container.mounts.iter().map(Mount::from).eq(live.mounts.iter().map(Mount::from)) {
+        container.mounts.clone_from(&live.mounts);
     }
 }
 
@@ -196,6 +209,29 @@ mod tests {
             let task = completed(other).task.unwrap();
             assert_eq!(container_of(&task).unwrap().image, other);
             assert_eq!((task.force_update, &task.placement), (3, &None));
+        }
+    }
+
+    #[test]
+    fn a_spec_that_a_newer_engine_has_stored_is_not_changed() {
+        use skep_proto::swarmkit::{self, mount::TmpfsOptions};
+        let spec = |start_interval, options: &str| {
+            let tmpfs_options =
+                Some(TmpfsOptions { options: options.into(), ..Default::default() });
+            let runtime = Some(Runtime::Container(ContainerSpec {
+                healthcheck: Some(swarmkit::HealthConfig { start_interval, ..Default::default() }),
+                mounts: vec![swarmkit::Mount { tmpfs_options, ..Default::default() }],
+                ..Default::default()
+            }));
+            ServiceSpec {
+                task: Some(TaskSpec { runtime, ..Default::default() }.into()),
+                ..Default::default()
+            }
+        };
+        let live = spec(Some(Default::default()), "null");
+        for (mut wanted, is_same) in [(spec(None, ""), true), (spec(None, "noexec"), false)] {
+            keep_what_files_lack(&mut wanted, &live);
+            assert_eq!(wanted == live, is_same);
         }
     }
 }

@@ -47,9 +47,14 @@ pub fn random_call(number: u32, tables: &Tables, rng: &mut StdRng) -> Option<Cal
     })
 }
 
-/// Gives up the data of a removed node.
+/// Gives up the data of a removed node, and then the backup job, which would wait for it.
 pub fn repair(tables: &Tables) -> Option<Call> {
     let pins = pins(tables, VOLUME).ok().filter(|_| active_operation(tables, VOLUME).is_none())?;
+    if pins.is_empty() {
+        return tables
+            .find_one::<Service>(By::Name("backup".into()))
+            .map(|job| Call::remove_service(job));
+    }
     let lost = pins.into_iter().find(|pin| tables.get_text::<Node>(&pin.node_id).is_none())?;
     Some(Call::new("unpin the volume", Request::UnpinVolume(lost.node_id)))
 }

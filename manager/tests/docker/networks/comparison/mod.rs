@@ -10,6 +10,7 @@ use skep_ca::connect;
 use skep_proto::{skep::InitRequest, swarmkit::SessionMessage};
 use skep_testkit::{
     described::{Allowed, differences, unused},
+    docker_hosts::IS_NEWER_ENGINE,
     skepd_process::Skepd,
 };
 
@@ -67,7 +68,14 @@ async fn allocations_are_the_same_as_those_of_a_stock_manager() {
     let sessions = (stock.session().await, ours.session().await);
     compare_keys(&sessions.0, &sessions.1);
     let (stock, ours) = (stock.finish().await, ours.finish().await);
-    let found = differences(&stock, &ours, ALLOWED);
+    let mut found = differences(&stock, &ours, ALLOWED);
+    if *IS_NEWER_ENGINE {
+        // These engines reuse a released subnet first, and give macvlan endpoints random addresses.
+        found.retain(|text| {
+            let is_random = text.starts_with("service physical/") && text.contains(".MacAddress");
+            !is_random && !text.starts_with("after a removal/network.ipam.configs")
+        });
+    }
     assert!(found.is_empty(), "{} differences:\n{}", found.len(), found.join("\n"));
     assert_eq!(unused(&stock, &ours, ALLOWED), [""; 0], "these do not differ any more");
 }

@@ -1,6 +1,7 @@
 //! Rules for the command line and its help, checked for every command.
 
 use clap::{Arg, Command, CommandFactory as _};
+use skep_testkit::reference;
 
 use super::Arguments;
 
@@ -100,4 +101,24 @@ fn help_is_written_in_one_style() {
             assert!(!QUESTIONS.iter().any(|q| text.starts_with(q)), "{name}: {text}");
         }
     }
+}
+
+#[test]
+fn the_reference_pages_are_current() {
+    let mut root = Arguments::command();
+    root.build();
+    let (groups, others): (Vec<_>, Vec<_>) =
+        reference::subcommands(&root).partition(|own| own.has_subcommands());
+    let mut index = reference::section(&root, 1) + "## Groups of commands\n\n";
+    for group in groups {
+        let (name, about) = (group.get_name(), group.get_about().unwrap());
+        reference::assert_current(
+            &format!("skep/{name}.md"),
+            &reference::with_subcommands(group, 1),
+        );
+        index += &format!("- [skep-{name}]({name}.md): {about}.\n");
+    }
+    index.push('\n');
+    index.extend(others.into_iter().map(|command| reference::section(command, 2)));
+    reference::assert_current("skep/README.md", &index);
 }

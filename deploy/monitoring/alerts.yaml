@@ -1,5 +1,5 @@
-# Prometheus alert rules for Skep: rule_files: [alerts.yaml]. See docs/metrics.md for the metrics, and
-# docs/operations.md for what to do. The rules expect one scrape job, called skep, for all daemons of a cluster.
+# Prometheus alert rules for Skep: rule_files: [alerts.yaml]. See docs/reference/metrics.md for the metrics, and
+# docs/README.md for what to do. The rules expect one scrape job, called skep, for all daemons of a cluster.
 groups:
   - name: skep
     rules:
@@ -17,7 +17,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "no manager of the cluster answers"
-          description: "No writes and no reads. Start the managers: docs/recovery.md, \"Quorum lost\"."
+          description: "No writes and no reads. Start the managers: docs/operations/recovery.md, \"Quorum lost\"."
       - alert: SkepStopped
         expr: skep_daemon_state{state="error"} == 1
         labels: {severity: critical}
@@ -64,7 +64,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the loss of one more manager stops the cluster"
-          description: "`skep raft status` shows which managers cannot be reached. Start them, or replace them: docs/maintenance.md, \"Add, remove, replace a manager\"."
+          description: "`skep raft status` shows which managers cannot be reached. Start them, or replace them: docs/operations/maintenance.md, \"Add, remove, replace a manager\"."
       - alert: SkepManagerLags
         expr: skep_raft_peer_lag_entries > 5000
         for: 5m
@@ -140,14 +140,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "network {{ $labels.network }} has {{ $value }} free addresses"
-          description: "Replace it with a larger one before nodes and tasks wait: docs/networks.md, \"A network is nearly full\"."
+          description: "Replace it with a larger one before nodes and tasks wait: docs/operations/network-problems.md, \"A network is nearly full\"."
       - alert: SkepNodesWaitForAddresses
         expr: skep_network_waiting_nodes > 0
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} nodes wait for an address in a network, and start none of its tasks"
-          description: "`skep node ls` shows the nodes: docs/networks.md, \"A network is nearly full\"."
+          description: "`skep node ls` shows the nodes: docs/operations/network-problems.md, \"A network is nearly full\"."
       - alert: SkepBackupOld
         # Managers may write to folders of their own, so the newest of all counts.
         expr: |
@@ -157,4 +157,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the newest backup of the swarm is older than two intervals"
-          description: "The log of the leader has the reason: often a full disk. See docs/daemon.md, \"Backups on schedule\"."
+          description: "The log of the leader has the reason: often a full disk. See docs/operations/backup.md, \"Backups on schedule\"."

@@ -231,6 +231,9 @@ pub struct DevOptions {
     /// Workers to start; they simulate their tasks.
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u16).range(..=10_000))]
     pub workers: u16,
+    /// Start a sample application with a canary, a schedule, autoscaling and a failing service.
+    #[arg(long)]
+    pub demo: bool,
     /// Log format.
     #[arg(long, env = "SKEP_LOG_FORMAT", value_enum, ignore_case = true, default_value_t = LogFormat::Text)]
     pub log_format: LogFormat,

@@ -1,4 +1,4 @@
-//! Checks the documentation of the daemon: daemon.md must have every option of `skepd`, metrics.md
+//! Checks the documentation of the daemon: skepd.md must have every option of `skepd`, metrics.md
 //! exactly the served metrics, and alerts and dashboard may use no others.
 
 use std::{collections::BTreeSet, path::Path};
@@ -13,6 +13,7 @@ use skep_node::{
     metrics,
 };
 use skep_proto::swarmkit::node_spec;
+use skep_testkit::reference;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -53,26 +54,16 @@ fn family(name: &str) -> &str {
 
 /// The names in the first column of the table.
 fn documented_metrics() -> BTreeSet<String> {
-    let page = document("docs/metrics.md");
+    let page = document("docs/reference/metrics.md");
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`'));
     rows.map(|(name, _)| name.to_owned()).collect()
 }
 
 #[test]
-fn every_option_of_the_daemon_is_documented() {
-    let page = document("docs/daemon.md");
-    let command = Options::command();
-    let mut missing = Vec::new();
-    for command in
-        std::iter::once(&command).chain(command.get_subcommands().filter(|own| !own.is_hide_set()))
-    {
-        for option in command.get_arguments() {
-            let name = option.get_long().map(|long| format!("--{long}"));
-            let variable = option.get_env().map(|name| name.to_string_lossy().into_owned());
-            missing.extend(name.into_iter().chain(variable).filter(|name| !page.contains(name)));
-        }
-    }
-    assert!(missing.is_empty(), "docs/daemon.md does not name {missing:?}");
+fn the_reference_page_is_current() {
+    let mut command = Options::command();
+    command.build();
+    reference::assert_current("skepd.md", &reference::with_subcommands(&command, 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,7 +106,7 @@ async fn every_served_metric_is_documented() {
     let documented = documented_metrics();
     assert!(served.len() > 10, "{text}");
     let undocumented: Vec<_> = served.difference(&documented).collect();
-    assert!(undocumented.is_empty(), "docs/metrics.md does not explain {undocumented:?}");
+    assert!(undocumented.is_empty(), "docs/reference/metrics.md does not explain {undocumented:?}");
     // Without tasks there is no line for them; the suffix of an info metric is added when it is
     // written.
     let code = concat!(
@@ -128,7 +119,7 @@ async fn every_served_metric_is_documented() {
         .difference(&served)
         .filter(|name| !code.contains(&format!("\"{}\"", name.trim_end_matches("_info"))))
         .collect();
-    assert!(stale.is_empty(), "docs/metrics.md explains what is not served: {stale:?}");
+    assert!(stale.is_empty(), "docs/reference/metrics.md explains what is not served: {stale:?}");
 }
 
 #[test]
@@ -138,7 +129,10 @@ fn alerts_and_dashboard_use_metrics_that_exist() {
         let used = metric_names(&document(name));
         assert!(used.len() > 5, "{name}: {used:?}");
         let unknown: Vec<_> = used.difference(&documented).collect();
-        assert!(unknown.is_empty(), "{name} uses {unknown:?}, which docs/metrics.md does not know");
+        assert!(
+            unknown.is_empty(),
+            "{name} uses {unknown:?}, which docs/reference/metrics.md does not know"
+        );
     }
     let dashboard: serde_json::Value =
         serde_json::from_str(&document("deploy/monitoring/dashboard.json")).unwrap();
@@ -152,7 +146,7 @@ fn alerts_fire_when_no_manager_answers() {
         assert!(alerts.contains(expression), "{expression}");
     }
     // The scrape configuration must use the job name of the alerts.
-    assert!(document("deploy/README.md").contains("job_name: skep\n"));
+    assert!(document("docs/operations/monitoring.md").contains("job_name: skep\n"));
 }
 
 /// A large cluster with small changes takes a snapshot when its log has grown by a part of the last
@@ -170,7 +164,7 @@ fn the_alert_for_missing_snapshots_compares_log_and_snapshot() {
 
 #[test]
 fn the_ports_to_open_are_named_where_deployments_are_explained() {
-    let page = document("deploy/README.md");
+    let page = document("docs/start/install.md");
     let missing = ["2377", "7946", "4789"].map(|port| (!page.contains(port)).then_some(port));
     assert_eq!(missing, [None; 3]);
 }

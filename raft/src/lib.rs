@@ -24,7 +24,7 @@
 //!
 //! A group of one that counts, in a temporary folder. `examples/` has two complete programs
 //! with clients, changing membership and tests against real failures: a key/value store
-//! (docs/kv.md) and an ordering service.
+//! (examples/kv/README.md) and an ordering service.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -34,8 +34,8 @@
 //! use skep_raft::*;
 //! use tokio::sync::watch;
 //!
-//! /// Counts entries. The program below waits for the count, and for the epoch that proposals need.
-//! struct Counter {
+//! /// Counts entries. The program below waits for the count, and for the epoch that proposals
+//! need. struct Counter {
 //!     count: watch::Sender<u64>,
 //!     epoch: watch::Sender<Option<Epoch>>,
 //! }

@@ -130,7 +130,7 @@ pub(super) const SERVICES: &[Service] = &[
         ..service("skep.v1.Users", LEADER_FOR_CLIENTS)
     },
     Service {
-        repeatable: &["ListRevisions", "ListRuns"],
+        repeatable: &["ListRevisions", "ListRuns", "PlanRelease"],
         ..service("skep.v1.Workloads", LEADER_FOR_CLIENTS)
     },
 ];

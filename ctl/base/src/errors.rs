@@ -94,7 +94,7 @@ pub enum Failure {
     IncompleteLogs { name: String, why: String },
     /// What the managers gave out does not agree with itself.
     #[error(
-        "{count} network {} found; see docs/networks.md",
+        "{count} network {} found; see docs/operations/network-problems.md",
         if *count == 1 { "conflict" } else { "conflicts" }
     )]
     Findings { count: u64 },
@@ -267,10 +267,10 @@ fn remedy(error: &str) -> &'static str {
         ),
         (
             &["this machine's clock"],
-            "correct the clock; if it is correct, see 'Certificates expired' in docs/recovery.md",
+            "correct the clock; if it is correct, see 'Certificates expired' in docs/operations/recovery.md",
         ),
         (&["joins the raft group anew"], "wait, and make sure that the other managers are running"),
-        (&["is damaged"], "see 'Damage on disk' in docs/recovery.md"),
+        (&["is damaged"], "see 'Damage on disk' in docs/operations/recovery.md"),
         (&["was removed from swarm"], "wait; the node leaves once the leader has confirmed it"),
         (&["root CA of", "root CA that"], "run 'skep swarm leave --force', then join again"),
         (

@@ -31,13 +31,7 @@ pub async fn change(
         let service: Service = resolve(connection, given).await?;
         let mut spec = service.spec.clone().unwrap_or_default();
         edit(&service, &mut spec).await?;
-        if let Some(ignored) = service
-            .spec
-            .as_ref()
-            .and_then(|stored| skep_objects::autoscale::ignored_replicas(stored, &spec))
-        {
-            return Err(Failure::Invalid(format!("cannot scale service {given}: {ignored}")));
-        }
+        check_scaling(given, &service, &spec)?;
         let is_job = matches!(spec.mode, Some(Mode::ReplicatedJob(_) | Mode::GlobalJob(_)));
         if service.spec.as_ref() == Some(&spec)
             && !is_job
@@ -50,6 +44,16 @@ pub async fn change(
         }
     }
     Err(contended(given))
+}
+
+/// Refuses a number of replicas that the autoscaler would override.
+pub fn check_scaling(given: &str, service: &Service, spec: &ServiceSpec) -> Result<(), Failure> {
+    let ignored = service
+        .spec
+        .as_ref()
+        .and_then(|stored| skep_objects::autoscale::ignored_replicas(stored, spec));
+    ignored
+        .map_or(Ok(()), |why| Err(Failure::Invalid(format!("cannot scale service {given}: {why}"))))
 }
 
 /// Whether the unchanged spec would resume a failed update. A stock or older leader would make it

@@ -82,7 +82,7 @@ pub async fn update_node(
     node: Node,
     mut change: impl FnMut(&mut NodeSpec) -> bool,
 ) -> Result<bool, Failure> {
-    let doing = || format!("update node {}", node.id);
+    let doing = || format!("update node {}", skep_objects::names::hostname(&node));
     let mut current = node.clone();
     for _ in 0..UPDATE_ATTEMPTS_MAX {
         let mut spec = current.spec.take().unwrap_or_default();

@@ -1,6 +1,6 @@
 //! `skep events`: changes of the swarm, from the past and live.
 
-use std::time::SystemTime;
+use std::{collections::HashMap, time::SystemTime};
 
 use serde_json::json;
 use skep_client::{
@@ -9,9 +9,12 @@ use skep_client::{
 };
 use skep_ctl_base::{
     errors::{Failure, one_line},
+    objects::Stored as _,
     output::Format,
+    resolve::resolve,
     session::Session,
 };
+use skep_proto::swarmkit::Service;
 use skep_shapes::time_arg::{self, TimeArg};
 
 /// Show changes of the swarm as they are committed
@@ -61,8 +64,10 @@ impl Events {
                 "Warning: the manager no longer holds all changes since then; the first ones are missing"
             );
         }
+        let mut names = HashMap::new();
         for _ in 0..self.limit.unwrap_or(u64::MAX) {
-            let Some(event) = events.next().await.map_err(end)? else { break };
+            let Some(mut event) = events.next().await.map_err(end)? else { break };
+            add_service_name(&session, &mut names, &mut event).await;
             session.output.line(self.line(&event)?)?;
         }
         Ok(())
@@ -77,6 +82,23 @@ impl Events {
             Format::Table | Format::Fields(_) | Format::Columns(_) => Ok(text(event)),
         }
     }
+}
+
+/// The records of revisions, runs and autoscaling have only the ID of their service.
+async fn add_service_name(
+    session: &Session,
+    names: &mut HashMap<String, String>,
+    event: &mut ObjectEvent,
+) {
+    if !["revision", "run", "autoscale"].contains(&event.kind) {
+        return;
+    }
+    if !names.contains_key(&event.id)
+        && let Ok(service) = resolve::<Service>(&session.connection, &event.id).await
+    {
+        names.insert(event.id.clone(), service.name().to_owned());
+    }
+    event.attributes.extend(names.get(&event.id).map(|name| ("name".to_owned(), name.clone())));
 }
 
 fn end(error: EventError) -> Failure {

@@ -151,3 +151,11 @@ fn only_with_tls_and_a_password_others_can_reach_it() {
     let error = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(error.contains("add --tls-cert, --tls-key and --password-file"), "{error}");
 }
+
+#[test]
+#[ignore = "rewrites docs/images: cargo test --workspace --test processes screenshots -- --ignored"]
+fn screenshots() {
+    let daemon = Daemon::dev(4, &["--demo"]);
+    let (_dashboard, mut command) = in_browser("screenshots.js", daemon.socket()).unwrap();
+    assert!(command.status().unwrap().success());
+}

@@ -1,6 +1,7 @@
 //! `skep` against a real daemon.
 
 mod dashboard;
+mod demo;
 mod dev;
 mod docker_context;
 mod docker_registry;

@@ -51,6 +51,11 @@ impl Daemon {
 
     /// Starts a manager with simulated workers, using `skepd dev`.
     pub fn with_workers(count: u32) -> Daemon {
+        Daemon::dev(count, &[])
+    }
+
+    /// Like [`with_workers`](Self::with_workers), with further options.
+    pub fn dev(count: u32, options: &[&str]) -> Daemon {
         let folder = tempfile::tempdir().unwrap();
         // Beside other tests, a debug build would not answer a thousand joins in time. Without
         // root, nice only warns.
@@ -60,6 +65,7 @@ impl Daemon {
             .env_clear()
             .env("TMPDIR", folder.path())
             .args(["dev", "--managers", "1", "--workers", &count.to_string()])
+            .args(options)
             .stdout(Stdio::piped())
             .stderr(std::fs::File::create(folder.path().join("log")).unwrap())
             .spawn()

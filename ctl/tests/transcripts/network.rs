@@ -388,7 +388,7 @@ fn a_check_repeats_what_may_be_a_change_in_progress() {
         vec![found(vec![passing("a"), passing("b")]), found(vec![passing("b"), passing("c")])];
     assert_eq!(
         daemon.skep(&["network", "check"]),
-        "slow: b\n! Error: 1 network conflict found; see docs/networks.md\nexit 1\n"
+        "slow: b\n! Error: 1 network conflict found; see docs/operations/network-problems.md\nexit 1\n"
     );
 }
 
@@ -403,7 +403,8 @@ fn findings_are_printed_one_per_line_with_exit_code_1() {
         findings_total: 5,
         ..NetworkCheckResponse::default()
     }];
-    let failure = "! Error: 5 network conflicts found; see docs/networks.md\nexit 1\n";
+    let failure =
+        "! Error: 5 network conflicts found; see docs/operations/network-problems.md\nexit 1\n";
     assert_eq!(
         daemon.skep(&["network", "check"]),
         format!(

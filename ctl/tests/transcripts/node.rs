@@ -188,7 +188,7 @@ fn promote_and_demote_print_the_result() {
     assert_eq!(
         daemon.skep(&["node", "demote", "m2", "m1"]),
         format!(
-            "! Error: cannot update node node2: {text}\n! Error: cannot update node node1: {text}\nexit 1\n"
+            "! Error: cannot update node m2: {text}\n! Error: cannot update node m1: {text}\nexit 1\n"
         )
     );
 }

@@ -90,7 +90,7 @@ fn a_takeover_backs_the_swarm_up_once() {
         takeover_with_backup(&daemon, run),
         "\
 Checks passed. 3 notes, see 'skep takeover check'.
-! Error: cannot back up the swarm: no leader; with --no-backup the takeover goes on without one
+! Error: cannot back up the swarm: no leader; with --no-backup the takeover continues without one
 exit 1
 "
     );

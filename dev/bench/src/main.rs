@@ -48,7 +48,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run all measurements of docs/performance.md; needs root, Docker Engine and Nomad
+    /// Run all measurements of docs/reference/performance.md; needs root, Docker Engine and Nomad
     All(all::All),
     /// Measure deploys, updates and recovery on three real engines, beside stock Docker; needs root
     Waits(waits::Waits),

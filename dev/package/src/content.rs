@@ -30,11 +30,16 @@ const UNITS: [&str; 2] = ["skepd", "skep-dashboard"];
 const UNIT_PREFIX: &str = "/usr/local/bin/";
 
 impl Content {
-    /// The programs, their units and options, completions and the licence. `prefix` is `usr` or
-    /// `usr/local`.
-    pub fn collect(programs: &Path, workspace: &Path, prefix: &str) -> anyhow::Result<Content> {
+    /// The programs, their units and options, completions, the manual and the licence. `prefix` is
+    /// `usr` or `usr/local`. `skep` writes the completions, so it must run on this machine.
+    pub fn collect(
+        programs: &Path,
+        skep: &Path,
+        workspace: &Path,
+        prefix: &str,
+    ) -> anyhow::Result<Content> {
         let deploy = workspace.join("deploy");
-        let skep = programs.join("skep");
+
         let (zsh, licence) = match prefix {
             "usr" => ("share/zsh/vendor-completions", "share/doc/skep/copyright"),
             _ => ("share/zsh/site-functions", "share/doc/skep/LICENSE"),
@@ -43,7 +48,7 @@ impl Content {
         let file = |path: String, mode, data| InstalledFile { path, mode, data };
         let mut files = vec![
             file(below("bin/skepd"), 0o755, read(&programs.join("skepd"))?),
-            file(below("bin/skep"), 0o755, read(&skep)?),
+            file(below("bin/skep"), 0o755, read(&programs.join("skep"))?),
             file(
                 below("lib/systemd/system/skepd.socket"),
                 0o644,
@@ -73,8 +78,9 @@ impl Content {
             (&*format!("{zsh}/_skep"), "zsh"),
             ("share/fish/vendor_completions.d/skep.fish", "fish"),
         ] {
-            files.push(file(below(path), 0o644, completion(&skep, shell)?));
+            files.push(file(below(path), 0o644, completion(skep, shell)?));
         }
+        files.extend(crate::manual::files(workspace, prefix).context("cannot read the manual")?);
         Ok(Content { files })
     }
 }

@@ -7,6 +7,7 @@
 
 mod content;
 mod debian;
+mod manual;
 mod needs;
 mod tarball;
 
@@ -32,6 +33,9 @@ struct Options {
     /// Package the skepd and skep in this folder instead of building them.
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
+    /// Build programs that run on any Linux with glibc 2.17 or newer; needs cargo-zigbuild.
+    #[arg(long, value_name = "ARCHITECTURE", value_parser = ["x86_64", "aarch64"], conflicts_with = "programs")]
+    portable: Option<String>,
     /// Folder for the packages.
     #[arg(long, value_name = "DIR", default_value = "target/packages")]
     out: PathBuf,
@@ -51,9 +55,15 @@ fn main() -> anyhow::Result<()> {
         Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).context("no workspace")?;
     let programs = match options.programs {
         Some(folder) => folder,
-        None => build(workspace)?,
+        None => build(workspace, options.portable.as_deref())?,
     };
     let needs = Needs::of(&[programs.join("skepd"), programs.join("skep")])?;
+    let skep = if needs.architecture == std::env::consts::ARCH {
+        programs.join("skep")
+    } else {
+        cargo(workspace, "build --bin skep")?;
+        workspace.join("target/debug/skep")
+    };
     std::fs::create_dir_all(&options.out)
         .with_context(|| format!("cannot create {}", options.out.display()))?;
     for format in options.formats {
@@ -61,7 +71,7 @@ fn main() -> anyhow::Result<()> {
             Format::Deb => "usr",
             Format::Tar => "usr/local",
         };
-        let content = Content::collect(&programs, workspace, prefix)?;
+        let content = Content::collect(&programs, &skep, workspace, prefix)?;
         let path = match format {
             Format::Deb => debian::write(&options.out, &content, &needs, workspace)?,
             Format::Tar => tarball::write(&options.out, &content, &needs)?,
@@ -72,10 +82,24 @@ fn main() -> anyhow::Result<()> {
 }
 
 /// Builds the programs for a release. Returns their folder.
-fn build(workspace: &Path) -> anyhow::Result<PathBuf> {
+fn build(workspace: &Path, portable: Option<&str>) -> anyhow::Result<PathBuf> {
+    const PROGRAMS: &str = "--profile dist --bin skepd --bin skep";
+    let Some(architecture) = portable else {
+        cargo(workspace, &format!("build {PROGRAMS}"))?;
+        return Ok(workspace.join("target/dist"));
+    };
+    let target = format!("{architecture}-unknown-linux-gnu");
+    cargo(workspace, &format!("zigbuild --target {target}.2.17 {PROGRAMS}")).with_context(
+        || format!("this needs 'pip install cargo-zigbuild' and 'rustup target add {target}'"),
+    )?;
+    Ok(workspace.join("target").join(target).join("dist"))
+}
+
+fn cargo(workspace: &Path, arguments: &str) -> anyhow::Result<()> {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.current_dir(workspace).args(["build", "--profile", "dist", "--locked"]);
-    cargo.args(["--bin", "skepd", "--bin", "skep"]);
+    cargo.current_dir(workspace).args(arguments.split(' ')).arg("--locked");
+    // On arm64, kernels have pages of up to 64 KiB. The allocator must know the largest.
+    cargo.env("AARCH64_UNKNOWN_LINUX_GNU_JEMALLOC_SYS_WITH_LG_PAGE", "16");
     ensure!(cargo.status().context("cannot run cargo")?.success(), "the build failed");
-    Ok(workspace.join("target/dist"))
+    Ok(())
 }

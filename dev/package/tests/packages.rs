@@ -131,6 +131,10 @@ fn each_package_founds_a_swarm_on_a_bare_system() {
     assert!(name.contains("-glibc2."), "{name}");
     run(Command::new("tar").arg("-C").arg(root.path()).arg("-xzf").arg(&archive)).unwrap();
     let examples = root.path().join("usr/local/share/doc/skep");
-    assert_eq!(fs::read_dir(examples).unwrap().count(), 3);
+    for name in ["LICENSE", "skepd.default", "skep-dashboard.default", "docs/start/tutorial.md"] {
+        assert!(examples.join(name).is_file(), "{name}");
+    }
+    let man = fs::read_to_string(root.path().join("usr/local/share/man/man1/skep-node.1")).unwrap();
+    assert!(man.contains(r".SH \&skep node drain") && man.contains(r"\-\-move\-volumes"), "{man}");
     found_a_swarm(root.path(), "/usr/local/bin");
 }

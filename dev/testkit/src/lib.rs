@@ -17,6 +17,7 @@ pub mod log_tail;
 pub mod messages;
 pub mod network;
 pub mod packages;
+pub mod reference;
 pub mod released;
 pub mod replica;
 pub mod requirements;

@@ -13,8 +13,8 @@
 //!
 //! A write passes down this table and back: `http` parses it, `member` finds the leader, `store`
 //! assigns a ticket and proposes it, raft commits it, `machine` applies it to `state`, and `store`
-//! answers by its ticket. A read waits for a read barrier and then uses `state`. docs/kv.md is the
-//! user's guide.
+//! answers by its ticket. A read waits for a read barrier and then uses `state`.
+//! examples/kv/README.md is the user's guide.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]

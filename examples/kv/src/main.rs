@@ -1,4 +1,5 @@
-//! `kv`: one member of a replicated key/value store. docs/kv.md says how to run three of them.
+//! `kv`: one member of a replicated key/value store. examples/kv/README.md says how to run three of
+//! them.
 
 #![forbid(unsafe_code)]
 

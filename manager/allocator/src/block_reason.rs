@@ -71,7 +71,7 @@ pub enum BlockReason {
     },
     /// A part of the network's spec is not an address, a subnet or a number.
     #[error(
-        "network {network}: {what} {text:?} cannot be read; create it anew with one that can, or with none"
+        "network {network}: {what} {text:?} cannot be read; create it again with one that can, or with none"
     )]
     Unreadable {
         /// The network's name.

@@ -53,7 +53,7 @@ impl DispatcherMetrics {
         }
     }
 
-    /// Registers the metrics, under the names in `docs/metrics.md`.
+    /// Registers the metrics, under the names in `docs/reference/metrics.md`.
     pub fn register(&self, registry: &mut Registry) {
         registry.register(
             "swarm_dispatcher_scheduling_delay_seconds",

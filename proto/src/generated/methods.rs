@@ -145,6 +145,7 @@ pub static METHODS: &[Method] = &[
     Method { path: "/skep.v1.Workloads/AbortCanaries", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Workloads/ListRevisions", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Workloads/ListRuns", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
+    Method { path: "/skep.v1.Workloads/PlanRelease", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Workloads/PromoteCanaries", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Workloads/ReleaseSlots", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Workloads/RestoreRevision", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },

@@ -6670,6 +6670,15 @@ pub mod workloads_client {
                 .unary("/skep.v1.Workloads/ReleaseSlots", request.into_request())
                 .await
         }
+        /// Answers as ReleaseSlots would, and changes nothing. An older leader would ignore a flag.
+        pub async fn plan_release(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReleaseSlotsRequest>,
+        ) -> Result<tonic::Response<super::ReleaseSlotsResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Workloads/PlanRelease", request.into_request())
+                .await
+        }
         /// Takes canary updates to their next step, all or none.
         pub async fn promote_canaries(
             &mut self,
@@ -6737,6 +6746,11 @@ pub mod workloads_server {
             &self,
             request: tonic::Request<super::ReleaseSlotsRequest>,
         ) -> Result<tonic::Response<super::ReleaseSlotsResponse>, tonic::Status>;
+        /// Answers as ReleaseSlots would, and changes nothing. An older leader would ignore a flag.
+        async fn plan_release(
+            &self,
+            request: tonic::Request<super::ReleaseSlotsRequest>,
+        ) -> Result<tonic::Response<super::ReleaseSlotsResponse>, tonic::Status>;
         /// Takes canary updates to their next step, all or none.
         async fn promote_canaries(
             &self,
@@ -6787,6 +6801,9 @@ pub mod workloads_server {
                 "/skep.v1.Workloads/ReleaseSlots" => {
                     self.0
                         .unary(request, |service, call| T::release_slots(service, call))
+                }
+                "/skep.v1.Workloads/PlanRelease" => {
+                    self.0.unary(request, |service, call| T::plan_release(service, call))
                 }
                 "/skep.v1.Workloads/PromoteCanaries" => {
                     self.0

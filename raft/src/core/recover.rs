@@ -112,7 +112,7 @@ fn start_alone(
         None if recovered.snapshot.is_some() => identity.raft_id,
         None => {
             let own = identity.raft_id;
-            let what = format!("member {own} is not in its own group, so it cannot go on alone");
+            let what = format!("member {own} is not in its own group, so it cannot continue alone");
             return Err(StartError::Inconsistent(what));
         }
     };

@@ -164,7 +164,7 @@ impl Core {
             && self.membership.voters().count() > 1
             && self.writes.in_flight.front().is_some_and(stalled)
         {
-            tracing::error!("the disk has not finished a write for long; giving up leadership");
+            tracing::error!("a write to the disk has timed out; giving up leadership");
             self.forget_leader();
         }
     }

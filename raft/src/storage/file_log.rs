@@ -174,7 +174,7 @@ impl FileLog {
                 Ok(true)
             }
             Err(error) => {
-                tracing::warn!("the raft log goes on without being rewritten: {error}");
+                tracing::warn!("cannot rewrite the raft log: {error}");
                 layout::discard_log_temp(&*self.disk)?;
                 open.garbage_bytes_max = open.garbage_bytes() + self.config.garbage_bytes_max;
                 self.open = Some(open);
@@ -266,7 +266,7 @@ impl FileLog {
                     if let Some(error) = first_error {
                         tracing::warn!(
                             index = snapshot.meta.index,
-                            "{error}. Going on from the older snapshot and the log"
+                            "{error}. Using the older snapshot and the log"
                         );
                     }
                     return Ok(Some(snapshot));
@@ -280,7 +280,7 @@ impl FileLog {
             // If the log starts at the first entry, no snapshot is needed.
             Some(error) if state.compacted > 0 => Err(error),
             Some(error) => {
-                tracing::warn!("{error}. Going on from the log, which is whole");
+                tracing::warn!("{error}. Using the log, which is complete");
                 Ok(None)
             }
             None if state.compacted > 0 => Err(StorageError::Damaged {

@@ -105,7 +105,7 @@ impl Replay {
         if let Some(batch) = witnessed.filter(|batch| *batch >= next) {
             let what = what.map(|what| format!(": {what}")).unwrap_or_default();
             return Err(reader.damaged(&format!(
-                "batch {batch} was acknowledged, but the newest that is whole is {last}{what}"
+                "batch {batch} was acknowledged, but the newest complete one is {last}{what}"
             )));
         }
         if next <= self.whole_through {
@@ -114,7 +114,7 @@ impl Replay {
         }
         let Some(what) = what else { return Ok(()) };
         if let Some(later) = reader.later(at, next, self.id)? {
-            return Err(reader.damaged(&format!("{what}, and batch {later} stands behind it")));
+            return Err(reader.damaged(&format!("{what}, and batch {later} follows it")));
         }
         tracing::warn!(
             "{}: {what}; it was never acknowledged, so it is cut off as what a crash left of it",

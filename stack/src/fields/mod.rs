@@ -1,7 +1,7 @@
 //! The fields of a Compose file, and how each is supported.
 //!
 //! [`FIELDS`] is the only list of them. Errors about unknown fields, notes about fields that have
-//! no effect, and the table in docs/stacks.md come from it.
+//! no effect, and the table in the manual come from it.
 
 mod notes;
 mod table;

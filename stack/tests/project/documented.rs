@@ -1,8 +1,21 @@
-//! The table of fields in docs/stacks.md matches the code.
+//! The table of fields in the manual matches the code.
 
-use std::{fmt::Write as _, fs, path::Path};
+use std::fmt::Write as _;
 
 use skep_stack::fields::{FIELDS, Field, Support};
+
+const INTRODUCTION: &str = "\
+# Compose fields
+
+Every field of the Compose specification, compared with `docker stack deploy` of Docker 28.
+`*` stands for a name of yours. Any other field is an error, unless its name begins with `x-`.
+
+- **same**: both do the same.
+- **more**: Skep supports it, and Docker refuses or ignores it.
+- **not possible**: it has no effect, and `deploy` prints a warning with the line.
+";
+/// A longer list of fields continues in another row.
+const NAMES_CHARS_MAX: usize = 100;
 
 /// The headings of the tables, each with the prefix of its paths.
 const SECTIONS: [(&str, &str); 7] = [
@@ -16,11 +29,11 @@ const SECTIONS: [(&str, &str); 7] = [
 ];
 
 #[test]
-fn the_page_has_every_field() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("docs").join("stacks.md");
-    let page = fs::read_to_string(page).unwrap();
-    let expected = tables();
-    assert!(page.contains(&expected), "docs/stacks.md should have:\n{expected}");
+fn the_reference_page_is_current() {
+    skep_testkit::reference::assert_current(
+        "compose-fields.md",
+        &format!("{INTRODUCTION}\n{}", tables()),
+    );
 }
 
 fn tables() -> String {
@@ -31,7 +44,7 @@ fn tables() -> String {
     };
     let mut text = String::new();
     for (heading, prefix) in SECTIONS {
-        writeln!(text, "### {heading}\n\n| fields | support | |\n|---|---|---|").unwrap();
+        writeln!(text, "## {heading}\n\n| fields | support | |\n|---|---|---|").unwrap();
         let fields = FIELDS.iter().filter(|field| section(field) == Some(heading));
         for (support, names) in rows(fields, prefix) {
             writeln!(text, "| {names} | {support} |").unwrap();
@@ -53,7 +66,10 @@ fn rows<'f>(fields: impl Iterator<Item = &'f Field>, prefix: &str) -> Vec<(Strin
             Support::Impossible { why, instead } => format!("not possible | {why}; {instead}"),
         };
         let name = format!("`{}`", &field.path[prefix.len()..]);
-        match rows.iter_mut().find(|(known, _)| *known == support) {
+        match rows
+            .iter_mut()
+            .find(|(known, names)| *known == support && names.len() < NAMES_CHARS_MAX)
+        {
             Some((_, names)) => write!(names, ", {name}").unwrap(),
             None => rows.push((support, name)),
         }

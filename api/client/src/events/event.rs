@@ -49,6 +49,10 @@ impl ObjectEvent {
         let mut attributes = BTreeMap::new();
         if !name.is_empty() {
             attributes.insert("name".to_owned(), name.to_owned());
+        } else if let Of::Task(task) = object
+            && task.service_annotations.is_some()
+        {
+            attributes.insert("name".to_owned(), skep_objects::names::task(task));
         }
         match (object, event.old_object.as_ref().and_then(|old| old.object.as_ref())) {
             (Of::Node(new), Some(Of::Node(old))) => attributes.extend(node_changes(old, new)),

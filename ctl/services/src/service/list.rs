@@ -77,6 +77,9 @@ impl List {
             .map(|service| {
                 let mut row = service.row();
                 row["Replicas"] = running(service, &statuses).into();
+                if self.options.format == Format::Table && awaits_next_run(service, &statuses) {
+                    row["Replicas"] = "scheduled".into();
+                }
                 if cut {
                     row["ID"] = short_id(&service.id).into();
                     row["Image"] = row["Image"].as_str().map(without_digest).into();
@@ -119,6 +122,12 @@ impl Tasks {
         }
         stored::all_done(failures)
     }
+}
+
+/// Only tables show this: scripts parse the numbers.
+fn awaits_next_run(service: &Service, statuses: &[ServiceStatus]) -> bool {
+    let is_running = |own: &ServiceStatus| own.service_id == service.id && own.running_tasks > 0;
+    skep_objects::cron::is_scheduled(service) && !statuses.iter().any(is_running)
 }
 
 /// `2/3`, of a job with how many are done, and with the limit for one node.

@@ -17,6 +17,7 @@ mod pretty;
 mod rebalance;
 pub(crate) mod registry;
 mod release;
+pub(crate) mod remove;
 mod revisions;
 mod runs;
 #[cfg(test)]
@@ -25,9 +26,7 @@ mod update;
 mod warnings;
 
 use clap::Subcommand;
-use skep_ctl_base::{
-    connect::Connection, errors::Failure, resolve::resolve, session::Session, stored,
-};
+use skep_ctl_base::{connect::Connection, errors::Failure, resolve::resolve, session::Session};
 use skep_ctl_operations::task;
 use skep_proto::swarmkit::{Service, Task};
 
@@ -47,9 +46,9 @@ pub enum Command {
     Ps(list::Tasks),
     Rebalance(rebalance::Rebalance),
     Release(release::Release),
-    /// Remove services and stop their tasks
+
     #[command(alias = "remove")]
-    Rm(stored::Remove),
+    Rm(remove::Remove),
     Rollback(update::RollBack),
     Run(runs::Run),
     Runs(runs::Runs),
@@ -72,7 +71,7 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Ps(tasks) => tasks.run(session).await,
         Command::Rebalance(rebalance) => rebalance.run(session).await,
         Command::Release(release) => release.run(session).await,
-        Command::Rm(remove) => stored::remove::<Service>(&remove.names, false, session).await,
+        Command::Rm(remove) => remove.run(session).await,
         Command::Rollback(rollback) => rollback.run(session).await,
         Command::Run(run) => run.run(session).await,
         Command::Runs(runs) => runs.run(session).await,

@@ -7,6 +7,7 @@ use skep_ctl_base::{
     resolve::{named, resolve_node},
     session::Session,
 };
+use skep_ctl_operations::dry_run::DryRun;
 use skep_proto::{skep::ReleaseSlotsRequest, swarmkit::Service};
 
 /// Let sticky slots start on another node, without their data
@@ -21,6 +22,8 @@ pub struct Release {
     /// Keep the slots on this node, which has their data now
     #[arg(long, value_name = "NODE", add = NameArg::NODE)]
     to: Option<String>,
+    #[command(flatten)]
+    dry_run: DryRun,
     /// Name of the service, with the number of a slot
     #[arg(value_name = "SERVICE[.SLOT]", add = NameArg::OF_GROUP)]
     slots: String,
@@ -45,7 +48,11 @@ impl Release {
         };
         let to_node_id = to.as_ref().map(|node| node.id.clone()).unwrap_or_default();
         let request = connection.request(ReleaseSlotsRequest { service_name, slot, to_node_id });
-        let reply = connection.workloads().release_slots(request).await;
+        let (reply, verb) = if self.dry_run.is_asked() {
+            (connection.workloads().plan_release(request).await, "would be released")
+        } else {
+            (connection.workloads().release_slots(request).await, "released")
+        };
         for slot in
             reply.map_err(Failure::call(format!("release {}", self.slots)))?.into_inner().slots
         {
@@ -55,10 +62,8 @@ impl Release {
                 format!(" from {}", slot.hostname)
             };
             let to = to.as_ref().map(|node| format!(" to {}", node.name())).unwrap_or_default();
-            output.line(one_line(&format!(
-                "{}.{} released{from}{to}",
-                slot.service_name, slot.slot
-            )))?;
+            output
+                .line(one_line(&format!("{}.{} {verb}{from}{to}", slot.service_name, slot.slot)))?;
         }
         Ok(())
     }

@@ -46,8 +46,13 @@ pub struct History {
 
 /// Show the differences between two revisions of a service
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  skep service diff web\n  skep service diff web 3 5")]
+#[command(
+    after_help = "Examples:\n  skep service diff web\n  skep service diff web 3 5\n  skep service diff --to 3 web"
+)]
 pub struct Diff {
+    /// Show what a rollback to this revision would change
+    #[arg(long = "to", value_name = "NUMBER", conflicts_with = "from")]
+    rollback_to: Option<u64>,
     /// ID, ID prefix or name
     #[arg(add = NameArg::OF_GROUP)]
     service: String,
@@ -118,7 +123,11 @@ impl Diff {
         let service: Service = resolve(&session.connection, &self.service).await?;
         let revisions = list(&session.connection, &service).await?;
         let number = |at: usize| revisions.get(at).map(|revision| revision.number);
-        let (Some(from), Some(to)) = (self.from.or(number(1)), self.to.or(number(0))) else {
+        let numbers = match self.rollback_to {
+            Some(to) => [number(0), Some(to)],
+            None => [self.from.or(number(1)), self.to.or(number(0))],
+        };
+        let [Some(from), Some(to)] = numbers else {
             return Err(Failure::Invalid(format!(
                 "service {} has no earlier revision",
                 service.name()

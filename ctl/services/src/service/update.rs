@@ -5,7 +5,7 @@ use skep_ctl_base::{
     stored,
 };
 use skep_ctl_operations::{
-    change::{change, roll_back},
+    change::{change, check_scaling, roll_back},
     dry_run::{self, DryRun},
     wait::{Operation, WaitOptions},
 };
@@ -65,6 +65,8 @@ pub struct Update {
 pub struct Scale {
     #[command(flatten)]
     wait: WaitOptions,
+    #[command(flatten)]
+    dry_run: DryRun,
     /// Services and their number of tasks
     #[arg(required = true, value_name = "SERVICE=REPLICAS", value_parser = target, add = NameArg::SERVICE_TO_SCALE)]
     targets: Vec<ScaleTarget>,
@@ -124,6 +126,7 @@ impl Update {
             let service: Service = resolve(&connection, &self.service).await?;
             let mut spec = service.spec.clone().unwrap_or_default();
             edit(&service, &mut spec).await?;
+            check_scaling(&self.service, &service, &spec)?;
             return dry_run::show(&mut session, Some(&service), &spec, SpecChange::Update).await;
         }
         let service = change(&connection, &self.service, edit).await?;
@@ -171,8 +174,23 @@ impl Update {
 }
 
 impl Scale {
+    async fn preview(self, mut session: Session) -> Result<(), Failure> {
+        for ScaleTarget { name, replicas } in &self.targets {
+            let service: Service = resolve(&session.connection, name).await?;
+            let mut spec = service.spec.clone().unwrap_or_default();
+            set_replicas(name, &mut spec, *replicas)?;
+            check_scaling(name, &service, &spec)?;
+            session.output.line(format!("{name} would be scaled to {replicas}"))?;
+            dry_run::show(&mut session, Some(&service), &spec, SpecChange::Update).await?;
+        }
+        Ok(())
+    }
+
     /// Sets the number of tasks of each service, then waits for one after the other.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        if self.dry_run.is_asked() {
+            return self.preview(session).await;
+        }
         let mut scaled = Vec::new();
         let mut failures = Vec::new();
         for ScaleTarget { name, replicas } in &self.targets {

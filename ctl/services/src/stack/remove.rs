@@ -11,7 +11,7 @@ use skep_ctl_base::{
     session::Session,
     stored::all_done,
 };
-use skep_ctl_operations::{payloads, task};
+use skep_ctl_operations::{dry_run::DryRun, payloads, task};
 use skep_deployer::{history::is_copy, payload::Kind};
 use skep_input::duration::duration;
 use skep_proto::{
@@ -36,6 +36,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Remove stacks: services, networks, secrets, configs and history
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  skep stack rm --dry-run shop")]
 pub struct Remove {
     /// Exit without waiting until all tasks have stopped
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
@@ -43,6 +44,8 @@ pub struct Remove {
     /// Timeout for tasks to stop; exit code 3 on timeout
     #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "detach")]
     wait: Option<Duration>,
+    #[command(flatten)]
+    dry_run: DryRun,
     /// Names of stacks
     #[arg(required = true, add = NameArg::OF_GROUP)]
     stacks: Vec<String>,
@@ -62,8 +65,12 @@ impl Remove {
 
     async fn remove(&self, session: &mut Session, stack: &str) -> Result<(), Failure> {
         let Session { connection, output } = session;
-        check_permission(connection, stack).await?;
-        let cancelled = deployments::cancel(connection, stack).await?;
+        let cancelled = if self.dry_run.is_asked() {
+            Vec::new()
+        } else {
+            check_permission(connection, stack).await?;
+            deployments::cancel(connection, stack).await?
+        };
         let services = services(connection, stack).await?;
         let mut payloads = payloads::list(connection, Kind::Secret, of_stack(stack)).await?;
         payloads.extend(payloads::list(connection, Kind::Config, of_stack(stack)).await?);
@@ -72,6 +79,16 @@ impl Remove {
         if services.is_empty() && payloads.is_empty() && networks.is_empty() && cancelled.is_empty()
         {
             return Err(Failure::NotFound { noun: "stack", name: stack.to_owned() });
+        }
+        if self.dry_run.is_asked() {
+            for service in &services {
+                crate::service::remove::preview(session, service).await?;
+            }
+            let payloads = payloads.iter().map(|own| [own.payload.kind.noun(), &own.payload.name]);
+            let mut others = payloads.chain(networks.iter().map(|own| ["network", own.name()]));
+            return others.try_for_each(|[noun, name]| {
+                session.output.line(format!("Would remove {noun} {}", one_line(name)))
+            });
         }
         for service in &services {
             output.line(format!("Removing service {}", one_line(service.name())))?;

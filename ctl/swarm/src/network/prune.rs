@@ -9,6 +9,7 @@ use skep_ctl_base::{
     session::Session,
     stored::{self, rows::network_labels},
 };
+use skep_ctl_operations::dry_run::DryRun;
 use skep_input::InvalidValue;
 use skep_proto::swarmkit::{Network, RemoveNetworkRequest};
 use skep_shapes::time_arg::{self, TimeArg};
@@ -17,6 +18,7 @@ use super::{is_predefined, usage};
 
 /// Remove unused networks, except the ingress network and predefined ones
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  skep network prune --dry-run --filter until=24h")]
 pub struct Prune {
     /// Filter: until=TIME (created before), label=KEY[=VALUE] or label!=KEY[=VALUE]
     #[arg(long, value_name = "FILTER", value_parser = filter)]
@@ -24,6 +26,8 @@ pub struct Prune {
     /// Do not prompt for confirmation
     #[arg(short, long)]
     force: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 /// A condition on the networks that are removed. All of them must hold.
@@ -52,6 +56,11 @@ impl Prune {
         networks.sort_by(|a, b| (a.name(), &a.id).cmp(&(b.name(), &b.id)));
         if networks.is_empty() {
             return Ok(());
+        }
+        if self.dry_run.is_asked() {
+            return networks.iter().try_for_each(|network| {
+                output.line(format!("Would remove network {}", one_line(network.name())))
+            });
         }
         if !self.force {
             eprintln!(

@@ -134,7 +134,7 @@ impl Drain {
                 listing = progress.next() => listing?,
                 () = skep_ctl_base::console::interrupted() => {
                     return Err(Failure::Paused(format!(
-                        "interrupted; the draining goes on; to stop it, run 'skep node activate {names}'"
+                        "interrupted; the drain continues; to stop it, run 'skep node activate {names}'"
                     )));
                 }
             };

@@ -4,6 +4,7 @@ mod drain;
 mod left_behind;
 mod list;
 mod pretty;
+mod preview;
 mod prune;
 mod tasks;
 mod update;
@@ -55,6 +56,10 @@ pub struct Remove {
     /// Remove nodes that are up too, and revoke their access
     #[arg(short, long)]
     force: bool,
+    /// Only print the tasks that would have to leave the node
+    #[arg(long)]
+    dry_run: bool,
+
     /// IDs, ID prefixes or host names
     #[arg(required = true, add = NameArg::NODE)]
     nodes: Vec<String>,
@@ -72,6 +77,7 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Promote(promote) => promote.run(session).await,
         Command::Demote(demote) => demote.run(session).await,
         Command::Prune(prune) => prune.run(session).await,
+        Command::Rm(remove) if remove.dry_run => preview::removal(session, &remove.nodes).await,
         Command::Rm(remove) => stored::remove::<Node>(&remove.nodes, remove.force, session).await,
     }
 }

@@ -14,7 +14,10 @@ use skep_ctl_base::{
 use skep_ctl_operations::cluster::update_node;
 use skep_proto::swarmkit::{NodeRole, NodeSpec, node_spec};
 
-use super::left_behind::{leaving_tasks, warn_about_data};
+use super::{
+    left_behind::{leaving_tasks, warn_about_data},
+    preview,
+};
 use crate::swarm::Availability;
 
 /// Update the availability, role or labels of a node
@@ -35,6 +38,10 @@ pub struct Update {
     /// Remove a label
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
+    /// Only print the tasks that would have to leave the node
+    #[arg(long)]
+    dry_run: bool,
+
     /// ID, ID prefix, host name, or 'self'
     #[arg(add = NameArg::NODE)]
     node: String,
@@ -43,6 +50,10 @@ pub struct Update {
 /// Promote workers to managers
 #[derive(Debug, clap::Args)]
 pub struct Promote {
+    /// Only print the tasks that would have to leave the node
+    #[arg(long)]
+    dry_run: bool,
+
     /// IDs, ID prefixes or host names
     #[arg(required = true, add = NameArg::NODE)]
     nodes: Vec<String>,
@@ -51,6 +62,10 @@ pub struct Promote {
 /// Demote managers to workers
 #[derive(Debug, clap::Args)]
 pub struct Demote {
+    /// Only print the tasks that would have to leave the node
+    #[arg(long)]
+    dry_run: bool,
+
     /// IDs, ID prefixes or host names
     #[arg(required = true, add = NameArg::NODE)]
     nodes: Vec<String>,
@@ -85,12 +100,17 @@ impl Update {
             let text = format!("cannot update node {}: label {key} not found", self.node);
             return Err(Failure::Invalid(text));
         }
+        let added = pairs(&self.label_add);
+        if self.dry_run {
+            let nodes = std::slice::from_ref(&self.node);
+            return preview::change(session, nodes, |spec| self.apply(spec, &added)).await;
+        }
         if self.availability == Some(Availability::Drain) {
             warn_about_data(
                 &leaving_tasks(&session.connection, std::slice::from_ref(&node)).await?,
             );
         }
-        let added = pairs(&self.label_add);
+
         update_node(&session.connection, node, |spec| {
             self.apply(spec, &added);
             true
@@ -124,6 +144,12 @@ impl Update {
 impl Promote {
     /// Asks for each node to become a manager.
     pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
+        if self.dry_run {
+            return preview::change(session, &self.nodes, |spec| {
+                spec.set_desired_role(NodeRole::Manager)
+            })
+            .await;
+        }
         let done = |node: &str| format!("Node {node} promoted to a manager in the swarm.");
         let already = |node: &str| format!("Node {node} is already a manager.");
         set_role(&self.nodes, Role::Manager, done, already, session).await
@@ -133,6 +159,12 @@ impl Promote {
 impl Demote {
     /// Asks for each node to become a worker.
     pub(crate) async fn run(self, session: Session) -> Result<(), Failure> {
+        if self.dry_run {
+            return preview::change(session, &self.nodes, |spec| {
+                spec.set_desired_role(NodeRole::Worker)
+            })
+            .await;
+        }
         let done = |node: &str| format!("Manager {node} demoted in the swarm.");
         let already = |node: &str| format!("Node {node} is already a worker.");
         set_role(&self.nodes, Role::Worker, done, already, session).await

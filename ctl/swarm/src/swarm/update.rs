@@ -20,10 +20,11 @@ use super::{ca::external_ca, unlock_key};
 /// Update the settings of the swarm
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  skep swarm update --task-history-limit 3 --cert-expiry 720h")]
+#[command(override_usage = "skep swarm update <OPTIONS>")]
 #[group(required = true, multiple = true)]
 pub struct Update {
     /// Require an unlock key to restart managers
-    #[arg(long, value_name = "true|false", action = clap::ArgAction::Set)]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", value_parser = skep_objects::labels::boolean)]
     autolock: Option<bool>,
     /// Heartbeat interval of nodes
     #[arg(long, value_name = "DURATION", value_parser = skep_input::duration::duration)]
@@ -35,11 +36,11 @@ pub struct Update {
     #[arg(long, value_name = "on|off|PERCENT")]
     image_cleanup: Option<ImageCleanup>,
     /// Make replicated services with local data sticky, unless their label says otherwise
-    #[arg(long, help_heading = "Services", value_name = "true|false", action = clap::ArgAction::Set)]
+    #[arg(long, help_heading = "Services", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", value_parser = skep_objects::labels::boolean)]
     sticky_default: Option<bool>,
     /// Schedule services by the labels of swarm-cronjob; remove swarm-cronjob first, or jobs run
     /// twice
-    #[arg(long, help_heading = "Services", value_name = "true|false", action = clap::ArgAction::Set)]
+    #[arg(long, help_heading = "Services", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", value_parser = skep_objects::labels::boolean)]
     swarm_cronjob: Option<bool>,
     /// Prometheus for the queries of canaries, as the managers reach it; '' for none
     #[arg(long, help_heading = "Services", value_name = "URL")]
@@ -68,7 +69,7 @@ pub struct Update {
     #[arg(long, help_heading = "Raft group", value_name = "ENTRIES")]
     snapshot_interval: Option<u64>,
     /// Allow stock SwarmKit managers as members; failover then takes 10 to 20 seconds instead of 2
-    #[arg(long, help_heading = "Raft group", value_name = "true|false", action = clap::ArgAction::Set)]
+    #[arg(long, help_heading = "Raft group", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", value_parser = skep_objects::labels::boolean)]
     swarmkit_compatible_raft: Option<bool>,
 }
 

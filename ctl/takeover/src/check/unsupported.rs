@@ -1,4 +1,4 @@
-//! What stock managers do and Skep does not: docs/swarmkit.md, "Not there yet".
+//! What stock managers do and Skep does not: docs/reference/swarmkit.md, "Not there yet".
 
 use skep_ca::JoinToken;
 use skep_ctl_base::objects::Stored as _;

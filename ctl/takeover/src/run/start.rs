@@ -203,7 +203,7 @@ impl Runner {
         let Session { connection, output } = &mut self.session;
         let saved = save(connection, &path, true, None).await.map_err(|failure| {
             Failure::Invalid(format!(
-                "{failure}; with --no-backup the takeover goes on without one"
+                "{failure}; with --no-backup the takeover continues without one"
             ))
         })?;
         output.line(format!("Backup with all secrets and keys: {saved}"))?;

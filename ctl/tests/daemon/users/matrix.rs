@@ -50,7 +50,7 @@ const WEAKEST: [(Role, &str); 6] = [
     (
         Role::Deployer,
         "CreateService RemoveService CreateNetwork RemoveNetwork CreateSecret UpdateSecret RemoveSecret CreateConfig UpdateConfig \
-        RemoveConfig PlanDeployment SubmitDeployment ClearDeployments Plan ReleaseSlots",
+        RemoveConfig PlanDeployment SubmitDeployment ClearDeployments Plan PlanRelease ReleaseSlots",
     ),
 ];
 

@@ -1,5 +1,5 @@
-//! `skep-bench all`: every measurement of `docs/performance.md` in one run. Each part is a command
-//! of this program, in a process of its own.
+//! `skep-bench all`: every measurement of `docs/reference/performance.md` in one run. Each part is
+//! a command of this program, in a process of its own.
 
 mod chart;
 mod comparison;

@@ -20,8 +20,8 @@ const PING: &str = "curl -s -m 120 --unix-socket /run/skep/docker.sock http://do
 #[ignore = "boots a virtual machine, which takes minutes: cargo vm-test"]
 fn the_released_package_is_upgraded() {
     check_requirements();
-    let releases =
-        env::var_os("SKEP_TEST_RELEASED").expect("set SKEP_TEST_RELEASED; see docs/testing.md");
+    let releases = env::var_os("SKEP_TEST_RELEASED")
+        .expect("set SKEP_TEST_RELEASED; see docs/contributing/testing.md");
     let release = fs::canonicalize(releases).unwrap().join(RELEASE);
     let lab = Lab::new("upgrade");
     let guest = lab.start("one", 1);
@@ -113,7 +113,7 @@ fn upgrade_one_socket_for_both(guest: &Guest) {
     guest.run("dpkg -i skep.deb; docker node ls; systemctl restart skepd");
     guest.wait_for(NODES, "one:Ready:Leader");
 
-    // The set-up that docs/docker.md describes.
+    // The set-up that docs/guides/docker-clients.md describes.
     guest.run(
         r"cd /etc/systemd/system; rm -r skepd.service.d; mkdir skepd.socket.d
         systemctl stop skepd.socket

@@ -1,6 +1,7 @@
 //! Checks the rules of the workspace that the compiler and clippy cannot.
 
 mod layers;
+mod links;
 mod paths;
 mod style;
 mod workspace;

@@ -1,4 +1,4 @@
-//! The paths in ARCHITECTURE.md lead somewhere.
+//! The paths in ARCHITECTURE.md and in the guide to the code lead somewhere.
 
 use regex_lite::Regex;
 
@@ -6,8 +6,10 @@ use crate::workspace::{read, root};
 
 #[test]
 fn every_path_from_the_top_exists() {
-    let (page, quoted) =
-        (read("ARCHITECTURE.md"), Regex::new(r"[`(]([\w.-]+/[\w./-]*)[`)]").unwrap());
+    let (page, quoted) = (
+        read("ARCHITECTURE.md") + &read("docs/contributing/code.md"),
+        Regex::new(r"[`(](\w[\w.-]*/[\w./-]*)[`)]").unwrap(),
+    );
     let paths = quoted.captures_iter(&page).map(|found| found[1].to_owned());
     // Other paths are relative to one that was named before them.
     let starts_at_top = |path: &String| root().join(path.split('/').next().unwrap()).is_dir();

@@ -64,6 +64,6 @@ impl From<ExpelError> for HttpError {
 }
 
 pub async fn no_such_place(uri: http::Uri) -> HttpError {
-    let text = format!("not found: {}; see docs/kv.md", uri.path());
+    let text = format!("not found: {}; see examples/kv/README.md", uri.path());
     HttpError::new(StatusCode::NOT_FOUND, text)
 }

@@ -1,5 +1,5 @@
-//! Runs the commands of docs/orderer.md in one shell, in order, and compares their output with the
-//! page.
+//! Runs the commands of examples/orderer/README.md in one shell, in order, and compares their
+//! output with the page.
 
 use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},
@@ -70,7 +70,7 @@ fn the_examples_on_the_page_work() {
     if skipped(missing_programs("the examples", &["curl"])) {
         return;
     }
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/orderer.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("README.md");
     // Use another address, in case somebody is trying the page on this machine.
     let page = std::fs::read_to_string(page).expect("the page");
     let page = page.replace("127.0.0.1", &own_address().to_string());

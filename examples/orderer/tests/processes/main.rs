@@ -1,5 +1,5 @@
-//! Tests with real processes and disks: the commands of docs/orderer.md, refused requests, and a
-//! chain under faults.
+//! Tests with real processes and disks: the commands of examples/orderer/README.md, refused
+//! requests, and a chain under faults.
 //!
 //! `SKEP_TEST_FAULT_SECONDS=60 cargo test -p skep-orderer --test processes faults -- --nocapture`
 //! runs the faults for a minute.

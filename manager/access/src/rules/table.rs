@@ -190,6 +190,7 @@ rules! {
     }
     "skep.v1.Workloads" {
         ReleaseSlots => needs(Deploy).checks::<skep::ReleaseSlotsRequest>();
+        PlanRelease => needs(Deploy).checks::<skep::ReleaseSlotsRequest>();
         PromoteCanaries => needs(Operate).checks::<skep::PromoteCanariesRequest>().filters::<skep::CanariesResponse>();
         AbortCanaries => needs(Operate).checks::<skep::AbortCanariesRequest>().filters::<skep::CanariesResponse>();
         ListRevisions => needs(View).checks::<skep::ListRevisionsRequest>().filters::<skep::ListRevisionsResponse>();

@@ -279,7 +279,7 @@ fn id_of(owner: &Owner) -> Option<String> {
 fn renew(owner: &Owner) -> &'static str {
     match owner {
         Owner::Gateway | Owner::Reserved | Owner::Engines => {
-            "remove the network and create it anew"
+            "remove the network and create it again"
         }
         Owner::Service(_) => "take the service off the network and put it on again",
         Owner::Task(_) => "force an update of its service, which makes new tasks",

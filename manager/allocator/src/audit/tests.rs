@@ -239,7 +239,7 @@ async fn an_address_is_one_owners_and_in_its_network() {
     assert_eq!(
         outside.await,
         "address-outside-subnets [own]: network own: the gateway holds address 10.2.0.1, which is in none of its \
-         subnets; remove the network and create it anew"
+         subnets; remove the network and create it again"
     );
     let reserved = found(|c| {
         let config = &mut c.networks[1].ipam.as_mut().unwrap().configs[0];
@@ -269,9 +269,9 @@ async fn subnets_vxlan_ids_and_ports_are_one_owners() {
         (
             network("other", "10.2.0.0", "", "x"),
             "unreadable [other]: network other: the gateway has \"x\", which is not a VXLAN id; remove the network and \
-             create it anew\n\
+             create it again\n\
              unreadable [other]: network other: the gateway has \"10.2.0.0\", which is not a subnet; remove the network \
-             and create it anew",
+             and create it again",
         ),
     ] {
         assert_eq!(found(|c| c.networks.push(other)).await, expected);

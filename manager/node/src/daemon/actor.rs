@@ -88,7 +88,7 @@ impl Actor {
             Err(error) => Err(error.into()),
         };
         let state = opened.unwrap_or_else(|error| {
-            error!(%error, "the node cannot go on with its state folder");
+            error!(%error, "cannot load the state folder");
             State::Failed(error.to_string())
         });
         info!(state = state.name(), "daemon is up");
@@ -168,7 +168,7 @@ impl Actor {
             State::Locked => Err(DaemonError::Locked),
             State::Pending => Err(DaemonError::Unavailable),
             State::Failed(text) => Err(DaemonError::InvalidArgument(format!(
-                "this node has a state folder that it cannot go on with ({text}). \
+                "this node has a state folder that cannot be loaded ({text}). \
                  `skep swarm leave --force` deletes it."
             ))),
         }

@@ -82,7 +82,7 @@ async fn apply(tables: &Tables, raft: &NodeHandle, key_file: &KeyFile) {
             Ok(Ok(false)) => {}
             Ok(Err(error)) => {
                 let error = chain(&error);
-                error!(error, "the node's key cannot be sealed anew; it keeps its old unlock key")
+                error!(error, "cannot re-encrypt the node's key; it keeps its old unlock key")
             }
             Err(error) => error!(%error, "sealing the node's key failed"),
         }
@@ -114,7 +114,7 @@ async fn rotate_data_keys(raft: &NodeHandle, key_file: &KeyFile) {
     }
     let current = ring.current.id();
     if let Err(error) = raft.rotate_keys(ring).await {
-        return error!(%error, "the raft log cannot be sealed with its new key");
+        return error!(%error, "cannot encrypt the raft log with its new key");
     }
     let only_current =
         |status: &Arc<skep_raft::Status>| status.keys_in_use.iter().all(|key| *key == current);

@@ -311,7 +311,7 @@ impl NodeStarter<'_> {
             (Ok(known), Role::Worker) if known.is_empty() => "it names none".to_owned(),
             (Ok(known), _) => return Ok(known),
             (Err(error), Role::Manager) => {
-                warn!(%error, "the list of known managers cannot be read; the node goes on without it");
+                warn!(%error, "the list of known managers cannot be read; the node continues without it");
                 return Ok(Vec::new());
             }
             (Err(error), Role::Worker) => {
@@ -519,7 +519,7 @@ impl Undo {
             Ok(true) => info!(node = %node_id, "failed join undone"),
             _ => warn!(
                 node = %node_id,
-                "the failed join could not be taken back: remove the node with `skep node rm --force` on a manager"
+                "cannot undo the failed join: remove the node with `skep node rm --force` on a manager"
             ),
         }
     }

@@ -66,23 +66,41 @@ impl WorkloadsService {
     }
 }
 
+fn release(
+    tx: &mut Tx,
+    request: &ReleaseSlotsRequest,
+) -> Result<ReleaseSlotsResponse, ControlError> {
+    let ReleaseSlotsRequest { service_name, slot, to_node_id } = request;
+    let to = (!to_node_id.is_empty()).then(|| stored::<Node>(tx, to_node_id)).transpose()?;
+    match sticky::release(tx, service_name, *slot, to) {
+        Ok(slots) => Ok(ReleaseSlotsResponse { slots }),
+        Err(ReleaseError::Refused(why)) => Err(ControlError::Precondition(why)),
+        Err(ReleaseError::Record(error)) => Err(error.into()),
+    }
+}
+
 #[tonic::async_trait]
 impl Workloads for WorkloadsService {
     async fn release_slots(
         &self,
         request: Request<ReleaseSlotsRequest>,
     ) -> Result<Response<ReleaseSlotsResponse>, Status> {
-        let ReleaseSlotsRequest { service_name, slot, to_node_id } = request.get_ref().clone();
-        self.write(&request, |tx| {
-            let to =
-                (!to_node_id.is_empty()).then(|| stored::<Node>(tx, &to_node_id)).transpose()?;
-            match sticky::release(tx, &service_name, slot, to) {
-                Ok(slots) => Ok(ReleaseSlotsResponse { slots }),
-                Err(ReleaseError::Refused(why)) => Err(ControlError::Precondition(why)),
-                Err(ReleaseError::Record(error)) => Err(error.into()),
-            }
-        })
-        .await
+        self.write(&request, |tx| release(tx, request.get_ref())).await
+    }
+
+    async fn plan_release(
+        &self,
+        request: Request<ReleaseSlotsRequest>,
+    ) -> Result<Response<ReleaseSlotsResponse>, Status> {
+        let mut planned = None;
+        let refused = self
+            .write(&request, |tx| {
+                planned = Some(release(tx, request.get_ref())?);
+                // An error discards the changes of the transaction.
+                Err(ControlError::Precondition("this is a dry run".to_owned()))
+            })
+            .await;
+        planned.map_or(refused, |planned| Ok(Response::new(planned)))
     }
 
     async fn promote_canaries(

@@ -4,7 +4,7 @@ use skep_proto::swarmkit::update_status::UpdateState;
 
 use super::{sequence::Step, side::Seen};
 
-// Each is the beginning of a row of docs/swarmkit.md.
+// Each is the beginning of a row of docs/reference/swarmkit.md.
 const NEVER_ENDS: &str = "a rollback can stay `rollback_started` for ever";
 const EMPTY_SLOTS: &str = "a rollback refills empty slots without watching them";
 const OLD_TASK_STOPS: &str = "a stop-first update stops the old task at once";
@@ -77,7 +77,7 @@ pub fn explain(now: &Both, cause: Option<&Cause>) -> Result<Option<&'static str>
 
 #[test]
 fn each_difference_is_documented() {
-    let page = include_str!("../../../../docs/swarmkit.md");
+    let page = include_str!("../../../../docs/reference/swarmkit.md");
     for row in [
         NEVER_ENDS,
         LOST_STATUS,

@@ -19,6 +19,7 @@ mod sockets;
 mod stale_vxlan;
 mod sticky;
 mod transfers;
+mod tutorial;
 mod usage;
 mod users;
 mod volumes;

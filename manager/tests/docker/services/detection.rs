@@ -1,4 +1,5 @@
-//! How long it takes until a lost engine counts as down. docs/troubleshooting.md has the figures.
+//! How long it takes until a lost engine counts as down. docs/operations/troubleshooting.md has the
+//! figures.
 
 use std::time::{Duration, Instant};
 

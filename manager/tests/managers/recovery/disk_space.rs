@@ -34,7 +34,7 @@ fn fill(path: &Path) {
     assert_eq!(full.kind(), io::ErrorKind::StorageFull);
 }
 
-/// "Disk full or failed", and the log line "the node's key cannot be sealed anew".
+/// "Disk full or failed", and the log line "cannot re-encrypt the node's key".
 #[tokio::test]
 async fn a_full_disk_loses_no_acknowledged_write_and_keeps_the_unlock_key() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,7 +1,8 @@
 //! The settings of a service, which are labels.
 //!
-//! `table.rs` describes each setting once. Parsing, validation, warnings, the options of
-//! `skep service create` and `update`, `skep takeover undo` and `docs/labels.md` all come from it.
+//! `table.rs` describes each setting once. Parsing, validation, warnings, the options of `skep
+//! service create` and `update`, `skep takeover undo` and `docs/reference/labels.md` all come from
+//! it.
 
 mod parse;
 mod row;

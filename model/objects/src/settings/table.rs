@@ -1,4 +1,4 @@
-//! The table of settings. After a change, rewrite `docs/labels.md`:
+//! The table of settings. After a change, rewrite `docs/reference/labels.md`:
 //! `SKEP_REWRITE_DOCS=1 cargo test -p skep-objects`.
 //!
 //! A row begins with `CONSTANT = label, field: type = parser`. [`Setting`] explains the columns.

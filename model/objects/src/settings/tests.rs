@@ -19,8 +19,7 @@ Skep's settings of a service are labels. Set them with `--label`, under `deploy.
 Compose file, or with the option of `skep service create` and `update`. An option with an empty
 value removes its label. Managers refuse an invalid value, and `skep` warns of an unknown label.
 
-The features are explained in [services](services.md), [workloads](workloads.md),
-[autoscaling](autoscaling.md) and [users](users.md#traefik-and-prometheus).
+The features are explained in the [guides](../README.md#guides).
 
 | label | value | default | option | needs | meaning |
 |---|---|---|---|---|---|
@@ -29,7 +28,7 @@ The features are explained in [services](services.md), [workloads](workloads.md)
 const WITHOUT_SKEP: &str = "
 ## With stock managers
 
-Stock managers ignore all of these labels. [`skep takeover undo`](takeover.md) names the services
+Stock managers ignore all of these labels. [`skep takeover undo`](../start/takeover.md) names the services
 that use one of the following.
 
 | label | these services |
@@ -71,12 +70,15 @@ fn spec(labels: &[(&str, &str)]) -> ServiceSpec {
 
 #[test]
 fn the_reference_page_is_current() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/labels.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/labels.md");
     if std::env::var_os(REWRITE_VARIABLE).is_some() {
         std::fs::write(&path, page()).unwrap();
     }
     let stored = std::fs::read_to_string(&path).unwrap();
-    assert!(stored == page(), "docs/labels.md is outdated; run this with {REWRITE_VARIABLE}=1");
+    assert!(
+        stored == page(),
+        "docs/reference/labels.md is outdated; run this with {REWRITE_VARIABLE}=1"
+    );
 }
 
 #[test]

@@ -74,7 +74,7 @@ fn a_torn_last_batch_that_was_acknowledged_is_damage() {
     five_batches(&disk);
     let (at, _) = *frames(&disk).last().unwrap();
     disk.open("log").unwrap().write_at(at, &[0; 512]).unwrap();
-    named(&disk, "batch 6 was acknowledged, but the newest that is whole is 5");
+    named(&disk, "batch 6 was acknowledged, but the newest complete one is 5");
 }
 
 #[test]

@@ -120,7 +120,7 @@ async fn a_network_asks_only_for_what_it_can_have() {
         ),
         (
             with("n", &[], "abc"),
-            "network n: VXLAN id \"abc\" cannot be read; create it anew with one that can, or with none".to_owned(),
+            "network n: VXLAN id \"abc\" cannot be read; create it again with one that can, or with none".to_owned(),
         ),
     ] {
         let request = CreateNetworkRequest { spec: Some(spec) };

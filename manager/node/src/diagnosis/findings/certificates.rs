@@ -86,7 +86,7 @@ pub fn root(facts: &Facts<'_>) -> Vec<Finding> {
             .map(|(manager, report)| format!("{} has {}", name(manager), report.root_digest))
             .collect();
         let what = format!("the managers trust different root certificates: {}", shortened(&each));
-        let advice = "Wait a minute, as after a rotation. If it stays so, let the manager that differs join afresh.";
+        let advice = "Wait a minute, as after a rotation. If it stays so, let the manager that differs join again.";
         return vec![Finding::new(ID, Severity::Problem, what, advice)];
     }
     let ends = match root_end(cluster) {

@@ -59,7 +59,7 @@ fn advice(activity: &str) -> &'static str {
             "Check the leader's log, and the external CA if there is one."
         }
         "duplicate-swarm" => {
-            "Decide which swarm stays, and stop the managers of the other: see 'Two swarms with one ID' in docs/backup.md."
+            "Decide which swarm stays, and stop the managers of the other: see 'Two swarms with one ID' in docs/operations/backup.md."
         }
         "node-unknown" | "node-distrusts-root" => {
             "It joined, or the root was rotated, after the backup that this swarm was restored from; or it belongs to another \

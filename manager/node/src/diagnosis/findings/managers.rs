@@ -60,7 +60,7 @@ pub fn quorum(facts: &Facts<'_>) -> Vec<Finding> {
     let of = format!("{answering} of {} work", counted(members, "manager"));
     let Some(margin) = margin(members, answering) else {
         let what = format!("{of}, and {} are needed: nothing can be changed", needed(members));
-        let advice = "Start the others, or unlock them. If they are lost for good, see 'Quorum lost' in docs/recovery.md.";
+        let advice = "Start the others, or unlock them. If they are lost for good, see 'Quorum lost' in docs/operations/recovery.md.";
         return vec![Finding::new("quorum-lost", Severity::Problem, what, advice)];
     };
     let has_leader = |report: &skep_proto::skep::DiagnosisReport| {
@@ -147,7 +147,7 @@ pub fn stalled(facts: &Facts<'_>) -> Vec<Finding> {
             ),
             _ => (
                 "it answers the leader but stores no entries, so its log has probably diverged",
-                "It may hold writes that the others have lost: see 'A diverged log' in docs/recovery.md.",
+                "It may hold writes that the others have lost: see 'A diverged log' in docs/operations/recovery.md.",
             ),
         };
         let what =

@@ -37,7 +37,7 @@ async fn a_volume_is_exported_imported_and_drained_whole() {
     events.expect("volume-operation done files");
 
     manager.sh("skep exec app touch /files/later");
-    manager.refuses("skep volume import --replace files files.tar", 1, "in use by app; --stop");
+    manager.refuses("skep volume import --replace files files.tar", 1, "in use by app; add --stop");
     manager.refuses("skep volume import --stop files files.tar", 1, "has data; --replace");
     manager.refuses(
         "head -c 3072 files.tar | skep volume import --stop --replace files",

@@ -5,7 +5,7 @@ use skep_testkit::requirements::{missing_programs, skipped};
 use super::{form_swarm, host_paths, wait_for_reports};
 use crate::docker::machines::machine::{IMAGE, Machine};
 
-const MANUAL: &str = include_str!("../../../../../docs/volumes.md");
+const MANUAL: &str = include_str!("../../../../../docs/guides/volumes.md");
 
 /// The block of code in the manual that has this text.
 fn block(text: &str) -> String {

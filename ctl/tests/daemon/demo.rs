@@ -1,0 +1,72 @@
+//! The sample application of `skepd dev --demo`, and dry runs against it.
+
+use std::time::Duration;
+
+use skep_testkit::wait::until_blocking;
+
+use crate::daemon::skepd::{Daemon, text};
+
+const TIMEOUT: Duration = Duration::from_secs(150);
+
+fn await_output(daemon: &Daemon, command: &str, expected: &str) {
+    let probe = || {
+        let printed = text(&daemon.run(command));
+        if printed.contains(expected) {
+            return Ok(());
+        }
+        std::thread::sleep(Duration::from_millis(500));
+        Err(printed)
+    };
+    until_blocking(command, TIMEOUT, probe).unwrap();
+}
+
+#[test]
+fn the_demo_shows_each_feature() {
+    let daemon = Daemon::dev(2, &["--demo"]);
+    for [command, expected] in [
+        ["skep service ls", "scheduled"],
+        ["skep service explain shop_mailer", "137"],
+        ["skep stats shop_db", "MiB"],
+        ["skep exec shop_db true", "this node is simulated"],
+        ["skep service promote --detach shop_web && echo done", "shop_web\ndone"],
+        ["skep service diff --to 1 shop_web", "nginx:1.28 -> nginx:1.27"],
+        ["skep events --since 1h --until 0s --type task", "name=shop_db.1"],
+        ["skep events --since 1h --until 0s --type autoscale", "name=shop_api"],
+    ] {
+        await_output(&daemon, command, expected);
+    }
+}
+
+#[test]
+fn dry_runs_say_what_would_happen_and_change_nothing() {
+    let daemon = Daemon::with_workers(1);
+    let setup = "set -e; skep node update --label-add disk=ssd manager-1; skep network create unused
+        skep swarm update --sticky-default
+        create='skep service create --quiet --update-monitor 1ms --label com.docker.stack.namespace=shop'
+        $create --name db --constraint node.labels.disk==ssd --mount src=data,dst=/data image
+        $create --name proxy --constraint node.role==manager image
+        $create --name idle --sticky image; skep service scale --quiet idle=0";
+    assert!(daemon.run(setup).status.success());
+    let state = "skep service inspect db proxy idle; skep node inspect self; skep network ls";
+    let before = text(&daemon.run(state));
+    for [command, expected] in [
+        [
+            "node update --label-rm disk self",
+            "db.1 would have to leave manager-1.\nWarning: db.1 stops",
+        ],
+        ["node demote self", "proxy.1 would have to leave"],
+        ["node promote worker-1", "No task"],
+        ["node rm manager-1", "db.1, proxy.1 would"],
+        ["service scale proxy=3", "proxy would be scaled to 3"],
+        ["service release db", "Error: cannot release db: db.1 is running"],
+        ["service release idle", "idle.1 would be released from"],
+        ["service rm db", "Would remove service db (1 running); volume data stays"],
+        ["stack rm shop", "Would remove service"],
+        ["network prune", "Would remove network unused"],
+    ] {
+        let printed = text(&daemon.run(&format!("skep {command} --dry-run")));
+        assert!(printed.starts_with(expected), "{command}: {printed}");
+    }
+    assert_eq!(text(&daemon.run(state)), before);
+    assert!(text(&daemon.run("skep service release idle")).contains("released from"));
+}

@@ -1,0 +1,245 @@
+//! `skepd dev`: a cluster on loopback, in one process and a temporary folder. The managers are
+//! normal daemons. The workers join as real ones do, and simulate their tasks. One of them is
+//! paired with each manager, as its engine.
+
+mod demo;
+mod usage;
+
+use std::{
+    ffi::OsStr,
+    fs, io,
+    net::{Ipv4Addr, SocketAddr},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use skep_agent::fleet::{Fleet, FleetOptions};
+use skep_ca::{Clock, JoinToken};
+use skep_client::entrance::Entrance;
+use skep_engine::local_engine;
+use skep_node::{
+    config::Config,
+    control_socket,
+    daemon::{Daemon, InitOptions, JoinOptions, State},
+    node::NewClusterOptions,
+    request_path::RequestPath,
+};
+use skep_proto::{
+    skep::{GetKeysResponse, PairRequest},
+    swarmkit::node_spec,
+};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    docker_api,
+    options::{DevOptions, DockerOptions},
+};
+
+/// Timeout for the start of each daemon.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A temporary folder, deleted when it is dropped.
+struct Folder(PathBuf);
+
+impl Folder {
+    fn create() -> io::Result<Folder> {
+        use std::os::unix::fs::DirBuilderExt as _;
+        let name = format!("skep-dev-{}-{:08x}", std::process::id(), rand::random::<u32>());
+        let path = std::env::temp_dir().join(name);
+        fs::DirBuilder::new().mode(0o700).create(&path)?;
+        Ok(Folder(path))
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        if let Err(error) = fs::remove_dir_all(&self.0) {
+            eprintln!("{} is left behind: {error}", self.0.display());
+        }
+    }
+}
+
+/// One daemon of the cluster, with its control socket.
+struct Member {
+    daemon: Daemon,
+    control: PathBuf,
+}
+
+/// Runs the cluster until `shutdown`, and prints the next steps once it is up.
+pub async fn run(options: &DevOptions, shutdown: CancellationToken) -> anyhow::Result<()> {
+    let folder = Folder::create()?;
+    let mut tasks = JoinSet::new();
+    // Dropping it stops the workers.
+    let mut workers = None;
+    let result = tokio::select! {
+        result = form(options, &folder.0, &mut tasks, &shutdown) => {
+            result.map(|fleet| workers = Some(fleet))
+        }
+        () = shutdown.cancelled() => Ok(()),
+    };
+    if result.is_ok() {
+        let workers = workers.iter().flatten().flat_map(Fleet::workers);
+        shutdown.run_until_cancelled(usage::report(workers)).await;
+        println!("stopping");
+    }
+    drop(workers);
+    shutdown.cancel();
+    while tasks.join_next().await.is_some() {}
+    result
+}
+
+async fn form(
+    options: &DevOptions,
+    folder: &Path,
+    tasks: &mut JoinSet<()>,
+    shutdown: &CancellationToken,
+) -> anyhow::Result<[Fleet; 2]> {
+    let first = member(folder, "manager-1", tasks, shutdown).await?;
+    let init = InitOptions { cluster: NewClusterOptions::default(), ..Default::default() };
+    let node = first.daemon.init(init).await?;
+    let keys = node.keys().await?;
+    let addr = node.advertised_addr();
+    let mut members = vec![first];
+    for number in 2..=options.managers {
+        let name = format!("manager-{number}");
+        members
+            .push(joined(folder, &name, &addr, &keys.manager_join_token, tasks, shutdown).await?);
+    }
+    let token: JoinToken = keys.worker_join_token.parse()?;
+    let fleet = || FleetOptions::new(vec![addr.clone()], token.clone());
+    let engines = FleetOptions { hostname: "manager-".to_owned(), ..fleet() };
+    let engines = Fleet::join(engines, members.len()).await?;
+    for (member, engine) in members.iter().zip(engines.workers()) {
+        let State::Active(node) = member.daemon.state() else {
+            anyhow::bail!("{} has stopped", engine.hostname());
+        };
+        let request = PairRequest { engine_node_id: engine.id().to_owned(), ..Default::default() };
+        local_engine::pair(&node, request).await?;
+    }
+    let workers = Fleet::join(fleet(), usize::from(options.workers)).await?;
+    engines.wait_until_registered(START_TIMEOUT).await?;
+    workers.wait_until_registered(START_TIMEOUT).await?;
+    if options.demo {
+        let backend = RequestPath::from(members[0].daemon.clone()).backend(Entrance::ControlSocket);
+        tokio::time::timeout(START_TIMEOUT, demo::start(backend)).await??;
+    }
+    print_next_steps(&members, options, &addr, &keys);
+    Ok([engines, workers])
+}
+
+async fn joined(
+    folder: &Path,
+    name: &str,
+    addr: &str,
+    token: &str,
+    tasks: &mut JoinSet<()>,
+    shutdown: &CancellationToken,
+) -> anyhow::Result<Member> {
+    let member = member(folder, name, tasks, shutdown).await?;
+    let join = JoinOptions {
+        remotes: vec![addr.to_owned()],
+        token: token.to_owned(),
+        ..JoinOptions::default()
+    };
+    member.daemon.join(join).await?;
+    Ok(member)
+}
+
+/// Starts a daemon that is part of nothing yet.
+async fn member(
+    folder: &Path,
+    name: &str,
+    tasks: &mut JoinSet<()>,
+    shutdown: &CancellationToken,
+) -> anyhow::Result<Member> {
+    let dir = folder.join(name);
+    let config = Config {
+        state_dir: dir.join("state"),
+        listen: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),
+        advertise: None,
+        control: dir.join("control.sock"),
+        metrics: None,
+        hostname: name.to_owned(),
+        // Tasks run on its simulated engine.
+        availability: node_spec::Availability::Drain,
+        unlock_key_file: None,
+        force_new_cluster: false,
+        engine: Default::default(),
+    };
+    fs::create_dir_all(&dir)?;
+    let control = config.control.clone();
+    let (daemon, actor) = Daemon::start(config, Clock::system(), shutdown.clone())?;
+    tasks.spawn(actor);
+    let socket = control_socket::bind(&control)?;
+    tasks.spawn(control_socket::serve(socket, daemon.clone(), shutdown.clone()));
+    let docker = docker_api::bind(&DockerOptions::default(), &control).await?;
+    tasks.spawn(docker_api::run(docker, daemon.clone(), shutdown.clone()));
+    let mut state = daemon.watch_state();
+    let inactive = state.wait_for(|state| matches!(state, State::Inactive { .. }));
+    tokio::time::timeout(START_TIMEOUT, inactive).await??;
+    Ok(Member { daemon, control })
+}
+
+/// How `skep` is called here: by its name where a shell finds it, else by its path beside this
+/// program.
+fn command_line() -> String {
+    let own = std::env::current_exe().unwrap_or_default();
+    called(&own.with_file_name("skep"), &std::env::var_os("PATH").unwrap_or_default())
+}
+
+fn called(beside: &Path, search: &OsStr) -> String {
+    let found = std::env::split_paths(search).map(|folder| folder.join("skep"));
+    match found.into_iter().find(|program| program.is_file()) {
+        Some(program) if program == beside => "skep".to_owned(),
+        _ if beside.is_file() => beside.display().to_string(),
+        _ => "skep".to_owned(),
+    }
+}
+
+fn print_next_steps(members: &[Member], options: &DevOptions, addr: &str, keys: &GetKeysResponse) {
+    let workers = usize::from(options.workers);
+    let socket = members[0].control.display();
+    println!(
+        "A swarm of {count} nodes is up on loopback, {workers} of them simulated workers. In another \
+         terminal:\n\n    \
+         export SKEP_SOCKET={socket}\n    \
+         export SKEP_RESOLVE_IMAGE=never\n    \
+         {skep} node ls\n\n\
+         or with Docker's own client:\n\n    \
+         export DOCKER_HOST=unix://{docker}\n    \
+         docker node ls\n\n\
+         A Docker Engine joins it as a worker with:\n\n    \
+         docker swarm join --token {token} {addr}\n\n\
+         Control sockets:",
+        skep = command_line(),
+        docker = docker_api::default_socket(&members[0].control).display(),
+        count = members.len() + workers,
+        token = keys.worker_join_token,
+    );
+    for member in members {
+        println!("    {}", member.control.display());
+    }
+    if members.len() + workers > usage::NODES_MAX {
+        println!("\nOnly the first {} nodes report usage.", usage::NODES_MAX);
+    }
+    if options.demo {
+        print!("\n{}", demo::DESCRIPTION);
+    }
+    println!("\nCtrl-C stops it and deletes its folder.");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_step_fits_how_the_programs_were_installed() {
+        let folder = tempfile::tempdir().unwrap();
+        let beside = folder.path().join("skep");
+        assert_eq!(called(&beside, OsStr::new("/nowhere")), "skep");
+        fs::write(&beside, "").unwrap();
+        assert_eq!(called(&beside, OsStr::new("/nowhere")), beside.to_str().unwrap());
+        assert_eq!(called(&beside, folder.path().as_os_str()), "skep");
+    }
+}

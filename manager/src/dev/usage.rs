@@ -1,0 +1,86 @@
+//! Simulated workers report made-up usage, so that `skep stats`, plots and autoscaling work.
+
+use std::{collections::HashMap, f64::consts::TAU, future::pending, sync::Arc, time::Duration};
+
+use skep_agent::{fleet::Worker, link::REPORT_INTERVAL, simulated::TaskInfo};
+use skep_client::containers::FrameSender;
+use skep_proto::{
+    skep::{
+        ContainerFailure, NodeCommand, NodeReport, ResourceUsage, TaskUsage, container_frame::Kind,
+        node_links_client::NodeLinksClient,
+    },
+    swarmkit::TaskState,
+};
+use tokio::{
+    sync::watch,
+    task::JoinSet,
+    time::{Instant, sleep},
+};
+use tonic::{Code, transport::Channel};
+
+/// Each reporting node takes another connection to every manager.
+pub const NODES_MAX: usize = 200;
+/// The load of a service rises and falls once in this time.
+const LOAD_PERIOD: Duration = Duration::from_secs(10 * 60);
+
+/// Reports for the first [`NODES_MAX`] workers. Never returns.
+pub async fn report(workers: impl Iterator<Item = &Worker>) {
+    let (mut links, mut nodes, started) = (JoinSet::new(), Vec::new(), Instant::now());
+    for worker in workers.take(NODES_MAX) {
+        let (sender, reports) = watch::channel(NodeReport::default());
+        links.spawn(worker.link(
+            reports,
+            Arc::new(|command, _, channel| Box::pin(refuse(command, channel))),
+            rand::random(),
+        ));
+        nodes.push((worker, sender));
+    }
+    loop {
+        let tasks = Vec::from_iter(nodes.iter().map(|(worker, _)| running_tasks(worker)));
+        let mut replicas: HashMap<&str, f64> = HashMap::new();
+        for task in tasks.iter().flatten() {
+            *replicas.entry(&task.service_id).or_default() += 1.0;
+        }
+        let load = 1.0 + 0.5 * (TAU * started.elapsed().div_duration_f64(LOAD_PERIOD)).sin();
+        let sample = |task: &Arc<TaskInfo>| TaskUsage {
+            task_id: task.id.to_string(),
+            usage: Some(usage(load / replicas[task.service_id.as_str()])),
+        };
+        for ((_, sender), tasks) in nodes.iter().zip(&tasks) {
+            sender.send_replace(NodeReport {
+                tasks: tasks.iter().map(sample).collect(),
+                ..Default::default()
+            });
+        }
+        sleep(REPORT_INTERVAL).await;
+    }
+}
+
+fn running_tasks(worker: &Worker) -> Vec<Arc<TaskInfo>> {
+    let tasks = worker.node().tasks().into_iter();
+    tasks.filter(|(_, state)| *state == TaskState::Running).map(|(task, _)| task).collect()
+}
+
+/// The usage of a task that keeps about this many CPUs busy.
+fn usage(cpus: f64) -> ResourceUsage {
+    let scaled = |per_cpu: f64| (per_cpu * cpus * rand::random_range(0.95..1.05)) as u64;
+    ResourceUsage {
+        nano_cpus: scaled(1e9),
+        memory_bytes: (32 << 20) + scaled(1e8),
+        receive_rate: scaled(2e5),
+        send_rate: scaled(1e6),
+        read_rate: 0,
+        write_rate: scaled(5e4),
+    }
+}
+
+async fn refuse(command: NodeCommand, channel: Channel) {
+    let (output, frames) = FrameSender::new(Kind::AnswerTo(command.call_id));
+    let _call = NodeLinksClient::new(channel).answer(frames).await;
+    let message = "this node is simulated, and has no containers, images or volumes".to_owned();
+    output
+        .send(Kind::Failure(ContainerFailure { code: Code::FailedPrecondition.into(), message }))
+        .await;
+    // The manager ends the call when it has read the answer.
+    pending().await
+}

@@ -66,8 +66,9 @@ fn item(argument: &Arg) -> String {
         let defaults = Vec::from_iter(
             argument.get_default_values().iter().map(|value| value.to_string_lossy()),
         );
-        sentences
-            .extend((!defaults.is_empty()).then(|| format!("Default: `{}`", defaults.join(","))));
+        sentences.extend(
+            (!defaults.concat().is_empty()).then(|| format!("Default: `{}`", defaults.join(","))),
+        );
     }
     sentences.extend(argument.get_env().map(|name| format!("Variable: `{}`", name.display())));
     let short = argument.get_short().map(|letter| format!("-{letter}, ")).unwrap_or_default();

@@ -22,11 +22,12 @@ fn await_output(daemon: &Daemon, command: &str, expected: &str) {
 
 #[test]
 fn the_demo_shows_each_feature() {
-    let daemon = Daemon::dev(2, &["--demo"]);
+    let daemon = Daemon::dev(1, &["--demo"]);
     for [command, expected] in [
         ["skep service ls", "scheduled"],
         ["skep service explain shop_mailer", "137"],
-        ["skep stats shop_db", "MiB"],
+        ["skep stats --node manager-1", "MiB"],
+        ["skep stats --node worker-1", "MiB"],
         ["skep exec shop_db true", "this node is simulated"],
         ["skep service promote --detach shop_web && echo done", "shop_web\ndone"],
         ["skep service diff --to 1 shop_web", "nginx:1.28 -> nginx:1.27"],
@@ -41,10 +42,11 @@ fn the_demo_shows_each_feature() {
 fn dry_runs_say_what_would_happen_and_change_nothing() {
     let daemon = Daemon::with_workers(1);
     let setup = "set -e; skep node update --label-add disk=ssd manager-1; skep network create unused
+        skep network create --label com.docker.stack.namespace=edge shared
         skep swarm update --sticky-default
         create='skep service create --quiet --update-monitor 1ms --label com.docker.stack.namespace=shop'
         $create --name db --constraint node.labels.disk==ssd --mount src=data,dst=/data image
-        $create --name proxy --constraint node.role==manager image
+        $create --name proxy --network shared --constraint node.role==manager image
         $create --name idle --sticky image; skep service scale --quiet idle=0";
     assert!(daemon.run(setup).status.success());
     let state = "skep service inspect db proxy idle; skep node inspect self; skep network ls";
@@ -56,12 +58,16 @@ fn dry_runs_say_what_would_happen_and_change_nothing() {
         ],
         ["node demote self", "proxy.1 would have to leave"],
         ["node promote worker-1", "No task"],
-        ["node rm manager-1", "db.1, proxy.1 would"],
+        [
+            "node rm manager-1",
+            "db.1, proxy.1 would have to leave manager-1.\nWarning: volume data is pinned",
+        ],
         ["service scale proxy=3", "proxy would be scaled to 3"],
         ["service release db", "Error: cannot release db: db.1 is running"],
         ["service release idle", "idle.1 would be released from"],
         ["service rm db", "Would remove service db (1 running); volume data stays"],
         ["stack rm shop", "Would remove service"],
+        ["stack rm edge", "Warning: shared cannot be removed while service proxy uses it"],
         ["network prune", "Would remove network unused"],
     ] {
         let printed = text(&daemon.run(&format!("skep {command} --dry-run")));

@@ -90,6 +90,11 @@ fn the_examples_in_network_problems_work() {
 }
 
 #[test]
+fn the_examples_in_https_work() {
+    examples_hold("docs/guides/https.md", &Daemon::with_workers(0));
+}
+
+#[test]
 fn the_examples_without_workers_work() {
     let daemon = Daemon::init();
     for page in ["reference/daemon", "operations/troubleshooting", "operations/backup"] {

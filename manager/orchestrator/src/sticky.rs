@@ -247,7 +247,7 @@ fn release_pins(
             || volumes::active_operation(tx, volume).is_some()
         {
             return Err(ReleaseError::Refused(format!(
-                "volume {volume} is pinned not only for {name}; use 'skep volume unpin' or 'skep volume pin'"
+                "volume {volume} was pinned by hand, or not only for {name}; use 'skep volume unpin' or 'skep volume pin'"
             )));
         }
         if !kept.iter().any(|record| uses(record, pin)) {

@@ -42,6 +42,16 @@ pub enum DataWait {
         "{WAITING} {0}, which is on no node or on several; name the node with 'skep volume pin'"
     )]
     NotPinned(String),
+    /// A further replica must not take outdated data for its own.
+    #[error(
+        "{WAITING} {name}, of which {hostname} has an old copy; delete that with 'skep volume rm', or use it with 'skep volume pin --add --force'"
+    )]
+    OldCopy {
+        /// The volume.
+        name: String,
+        /// The node that the task would get.
+        hostname: String,
+    },
     /// An operation has locked the volume.
     #[error("{WAITING} {name}, which is locked for {purpose}")]
     Locked {
@@ -87,7 +97,7 @@ pub fn node_for(
     Ok(slot.choose(candidates).or(labelled).or_else(|| slot.first_node()))
 }
 
-/// Checks that no lock keeps the task from its volumes on this node.
+/// Checks that no lock and no old copy keeps the task from its volumes on this node.
 pub fn check_locks(
     tables: &Tables,
     service: &Service,
@@ -101,10 +111,22 @@ pub fn check_locks(
         match volumes::pin(tables, &name, node.as_str())?.and_then(|pin| pin.lock) {
             Some(lock) if lock.job_id == service.id => needs_lock = false,
             Some(lock) => return Err(DataWait::Locked { name, purpose: lock.purpose }),
+            None if task.node_id.is_empty() && is_outdated(tables, &name, node) => {
+                let hostname = volumes::hostname(tables, node.as_str()).to_owned();
+                return Err(DataWait::OldCopy { name, hostname });
+            }
             None => {}
         }
     }
     if needs_lock { Err(DataWait::InUse(node)) } else { Ok(()) }
+}
+
+/// Whether a move has left the volume on this node, and its pin is elsewhere.
+fn is_outdated(tables: &Tables, name: &str, node: NodeId) -> bool {
+    let copy = skep_resources::get::<VolumeCopy>(tables, &[name, node.as_str()]);
+    copy.is_ok_and(|copy| copy.is_some_and(|copy| copy.is_old))
+        && volumes::is_pinned(tables, name)
+        && !volumes::is_pinned_on(tables, name, node.as_str())
 }
 
 /// Records where the data of a task is, in the transaction that assigns it.

@@ -66,24 +66,32 @@ struct Member {
     control: PathBuf,
 }
 
+struct Swarm {
+    managers: Vec<Daemon>,
+    /// The engines of the managers, and the other workers.
+    fleets: [Fleet; 2],
+}
+
 /// Runs the cluster until `shutdown`, and prints the next steps once it is up.
 pub async fn run(options: &DevOptions, shutdown: CancellationToken) -> anyhow::Result<()> {
     let folder = Folder::create()?;
     let mut tasks = JoinSet::new();
     // Dropping it stops the workers.
-    let mut workers = None;
+    let mut swarm = None;
     let result = tokio::select! {
         result = form(options, &folder.0, &mut tasks, &shutdown) => {
-            result.map(|fleet| workers = Some(fleet))
+            result.map(|formed| swarm = Some(formed))
         }
         () = shutdown.cancelled() => Ok(()),
     };
+    if let Some(Swarm { managers, fleets }) = &swarm {
+        let workers = fleets.iter().flat_map(Fleet::workers);
+        shutdown.run_until_cancelled(usage::report(managers, workers)).await;
+    }
     if result.is_ok() {
-        let workers = workers.iter().flatten().flat_map(Fleet::workers);
-        shutdown.run_until_cancelled(usage::report(workers)).await;
         println!("stopping");
     }
-    drop(workers);
+    drop(swarm);
     shutdown.cancel();
     while tasks.join_next().await.is_some() {}
     result
@@ -94,7 +102,7 @@ async fn form(
     folder: &Path,
     tasks: &mut JoinSet<()>,
     shutdown: &CancellationToken,
-) -> anyhow::Result<[Fleet; 2]> {
+) -> anyhow::Result<Swarm> {
     let first = member(folder, "manager-1", tasks, shutdown).await?;
     let init = InitOptions { cluster: NewClusterOptions::default(), ..Default::default() };
     let node = first.daemon.init(init).await?;
@@ -125,7 +133,10 @@ async fn form(
         tokio::time::timeout(START_TIMEOUT, demo::start(backend)).await??;
     }
     print_next_steps(&members, options, &addr, &keys);
-    Ok([engines, workers])
+    Ok(Swarm {
+        managers: members.into_iter().map(|member| member.daemon).collect(),
+        fleets: [engines, workers],
+    })
 }
 
 async fn joined(

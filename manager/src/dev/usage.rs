@@ -2,8 +2,14 @@
 
 use std::{collections::HashMap, f64::consts::TAU, future::pending, sync::Arc, time::Duration};
 
-use skep_agent::{fleet::Worker, link::REPORT_INTERVAL, simulated::TaskInfo};
+use skep_agent::{
+    fleet::Worker,
+    link::{self, LinkConfig, REPORT_INTERVAL},
+    simulated::TaskInfo,
+};
+use skep_ca::{PeerName, connect};
 use skep_client::containers::FrameSender;
+use skep_node::daemon::{Daemon, State};
 use skep_proto::{
     skep::{
         ContainerFailure, NodeCommand, NodeReport, ResourceUsage, TaskUsage, container_frame::Kind,
@@ -23,16 +29,25 @@ pub const NODES_MAX: usize = 200;
 /// The load of a service rises and falls once in this time.
 const LOAD_PERIOD: Duration = Duration::from_secs(10 * 60);
 
-/// Reports for the first [`NODES_MAX`] workers. Never returns.
-pub async fn report(workers: impl Iterator<Item = &Worker>) {
+/// Reports for the first [`NODES_MAX`] workers. They begin with the engines of these `managers`,
+/// for which the daemon reports. Never returns.
+pub async fn report(managers: &[Daemon], workers: impl Iterator<Item = &Worker>) {
     let (mut links, mut nodes, started) = (JoinSet::new(), Vec::new(), Instant::now());
-    for worker in workers.take(NODES_MAX) {
+    for (index, worker) in workers.take(NODES_MAX).enumerate() {
         let (sender, reports) = watch::channel(NodeReport::default());
-        links.spawn(worker.link(
-            reports,
-            Arc::new(|command, _, channel| Box::pin(refuse(command, channel))),
-            rand::random(),
-        ));
+        let answer: link::Answer =
+            Arc::new(|command, _, channel| Box::pin(refuse(command, channel)));
+        let seed = rand::random();
+        if let Some(State::Active(node)) = managers.get(index).map(Daemon::state) {
+            let dial =
+                Arc::new(connect::Dial::new(node.security().client_config(), PeerName::Manager));
+            links.spawn(link::run(
+                node.watch_known_managers(),
+                LinkConfig { dial, reports, answer, seed },
+            ));
+        } else {
+            links.spawn(worker.link(reports, answer, seed));
+        }
         nodes.push((worker, sender));
     }
     loop {

@@ -4,6 +4,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use skep_objects::{node::machines, task::is_on_worker, volumes::of_task};
+use skep_orchestrator::pins::update_waiting_tasks;
 use skep_proto::{
     skep::VolumeCopy,
     swarmkit::{Node, Task},
@@ -32,7 +33,7 @@ pub async fn run(volumes: &Volumes) {
         missed_before = missing;
         // The next pass repeats the writes that fail.
         volumes.store.batch(&new, add).await;
-        volumes.store.batch(&gone, |tx, key: &Vec<String>| delete::<VolumeCopy>(tx, key)).await;
+        volumes.store.batch(&gone, |tx, key: &Vec<String>| remove(tx, key)).await;
     }
 }
 
@@ -42,6 +43,12 @@ fn add(tx: &mut Tx, copy: &VolumeCopy) -> Result<(), RecordError> {
     } else {
         record_copy(tx, copy)
     }
+}
+
+fn remove(tx: &mut Tx, key: &[String]) -> Result<(), RecordError> {
+    let old = get::<VolumeCopy>(tx, key).ok().flatten().filter(|copy| copy.is_old);
+    delete::<VolumeCopy>(tx, key)?;
+    old.map_or(Ok(()), |copy| update_waiting_tasks(tx, &[copy.name]))
 }
 
 struct Difference {

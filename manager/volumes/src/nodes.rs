@@ -53,6 +53,9 @@ pub fn no_input() -> Data {
 pub fn why_silent<'s>(samples: &'s Samples, node: &Node) -> Option<&'s str> {
     let is_silent = samples.of_node(node).is_none_or(|report| report.volumes.is_none());
     is_silent.then(|| {
+        if skep_objects::node::is_ours(node.description.as_ref()) {
+            return "it is simulated, or has no Docker Engine";
+        }
         samples
             .obstacle(node)
             .unwrap_or("Docker there does not answer, or skepd there is starting or too old")

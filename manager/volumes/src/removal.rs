@@ -1,6 +1,7 @@
 //! `skep volume rm`.
 
 use skep_objects::{task::is_on_worker, volumes::service_name};
+use skep_orchestrator::pins::update_waiting_tasks;
 use skep_proto::skep::{
     RemoveLocalVolumeRequest, VolumeChange, VolumeCommand, VolumeCopy, volume_command::Action,
 };
@@ -41,6 +42,12 @@ impl Volumes {
             if !forget {
                 self.ask(node_id, VolumeCommand::new(Action::Remove, name, 0)).await?;
             }
+            // A new replica may wait for the removal of an old copy.
+            self.store
+                .update(|tx| -> Result<()> {
+                    Ok(update_waiting_tasks(tx, std::slice::from_ref(name))?)
+                })
+                .await?;
         }
         Ok(VolumeChange { hostname, warnings: Vec::new() })
     }

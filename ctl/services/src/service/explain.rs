@@ -112,7 +112,7 @@ fn task_lines(
     task: &TaskExplanation,
     placement: Option<&PlacementExplanation>,
 ) -> Vec<String> {
-    let since = task.since.as_ref().map(|t| format!(" since {}", time::ago(t)));
+    let since = task.since.as_ref().map(|t| format!(" since {}", time::ago(t).to_lowercase()));
     let node = match task.hostname.as_str() {
         "" => String::new(),
         hostname => format!(" on {}", one_line(hostname)),

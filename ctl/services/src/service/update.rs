@@ -198,6 +198,7 @@ impl Scale {
                 async |_: &Service, spec: &mut ServiceSpec| set_replicas(name, spec, *replicas);
             match change(&session.connection, name, edit).await {
                 Ok(service) => {
+                    warnings::print_new(&service);
                     session.output.line(format!("{name} scaled to {replicas}"))?;
                     scaled.push(service);
                 }

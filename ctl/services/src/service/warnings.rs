@@ -51,6 +51,13 @@ pub async fn print(connection: &Connection, service: &Service) {
     }
 }
 
+/// Prints the warnings that the previous spec did not have.
+pub fn print_new(service: &Service) {
+    let old = Vec::from_iter(service.previous_spec.iter().flat_map(of_spec));
+    let new = service.spec.iter().flat_map(of_spec).filter(|warning| !old.contains(warning));
+    new.for_each(|warning| eprintln!("Warning: {}", one_line(&warning)));
+}
+
 /// Whether the leader lacks the gRPC service that was released with a setting.
 async fn leader_predates(connection: &Connection, since: Since) -> bool {
     let error = match since {

@@ -16,7 +16,7 @@ use skep_deployer::{history::is_copy, payload::Kind};
 use skep_input::duration::duration;
 use skep_proto::{
     roles::Permission,
-    swarmkit::{Network, Node, Service, Task, list_tasks_request::Filters},
+    swarmkit::{Network, Node, Service, Task, list_tasks_request::Filters, task_spec::Runtime},
 };
 use skep_shapes::words;
 use tokio::time::{Instant, sleep};
@@ -81,6 +81,11 @@ impl Remove {
             return Err(Failure::NotFound { noun: "stack", name: stack.to_owned() });
         }
         if self.dry_run.is_asked() {
+            let objects = payloads.iter().map(|own| [own.id.as_str(), &own.payload.name]);
+            let objects = Vec::from_iter(
+                objects.chain(networks.iter().map(|own| [own.id.as_str(), own.name()])),
+            );
+            warn_of_other_users(connection, &services, &objects).await?;
             for service in &services {
                 crate::service::remove::preview(session, service).await?;
             }
@@ -156,6 +161,31 @@ impl Remove {
             sleep((started.elapsed() / 2).clamp(FIRST_POLL_DELAY, POLL_INTERVAL)).await;
         }
     }
+}
+
+/// Names the services outside the stack that use its `objects`, given by ID and name.
+async fn warn_of_other_users(
+    connection: &Connection,
+    own: &[Service],
+    objects: &[[&str; 2]],
+) -> Result<(), Failure> {
+    let all = Service::list(connection, Selection::default()).await;
+    for service in all.map_err(Failure::call("list services"))? {
+        let task = service.spec.as_ref().and_then(|spec| spec.task.as_deref());
+        let Some(task) = task.filter(|_| own.iter().all(|own| own.id != service.id)) else {
+            continue;
+        };
+        let mut used = Vec::from_iter(task.networks.iter().map(|network| network.target.as_str()));
+        if let Some(Runtime::Container(container)) = &task.runtime {
+            used.extend(container.secrets.iter().map(|secret| secret.secret_id.as_str()));
+            used.extend(container.configs.iter().map(|config| config.config_id.as_str()));
+        }
+        for [_, name] in objects.iter().filter(|[id, _]| used.contains(id)) {
+            let text = format!("{name} cannot be removed while service {} uses it", service.name());
+            eprintln!("Warning: {}", one_line(&text));
+        }
+    }
+    Ok(())
 }
 
 /// An operator may cancel deployments, which is the first step, and nothing after it. So it is

@@ -37,6 +37,9 @@ impl Doctor {
         let request = DiagnoseRequest::default();
         let found = Diagnosis::make(target, timeout, &self.machine, request).await.findings;
         print(&found, severity_word, self.format)?;
+        if found.is_empty() {
+            eprintln!("Nothing was found in your stacks. Only administrators see all checks.");
+        }
         match found.iter().filter(|finding| finding.is_problem()).count() {
             0 => Ok(()),
             count => Err(Failure::Problems { count }),

@@ -1,12 +1,16 @@
 //! Dry runs of changes to a node: the tasks that would have to leave it.
 
 use skep_ctl_base::{
+    connect::Connection,
     errors::{Failure, one_line},
     objects::{Selection, Stored as _},
     resolve::resolve_node,
     session::Session,
 };
-use skep_ctl_operations::task::{Names, name, query::list};
+use skep_ctl_operations::{
+    cluster::pinned_volumes,
+    task::{Names, name, query::list},
+};
 use skep_objects::{constraint::Constraints, task::is_alive};
 use skep_proto::swarmkit::{
     Node, NodeSpec, Service, Task, list_tasks_request::Filters, node_spec::Availability,
@@ -14,9 +18,26 @@ use skep_proto::swarmkit::{
 
 use super::left_behind::{leaving_tasks, warn_about_data};
 
-/// Prints the tasks that would stop if the nodes were removed.
-pub async fn removal(session: Session, nodes: &[String]) -> Result<(), Failure> {
-    change(session, nodes, |spec| spec.set_availability(Availability::Drain)).await
+const UNCHECKED: &str = "Note: a dry run does not check whether the managers would accept this.";
+
+/// Prints the tasks that would stop if the nodes were removed, and the data that would be lost.
+pub async fn removal(mut session: Session, nodes: &[String]) -> Result<(), Failure> {
+    let Session { connection, output } = &mut session;
+    let pinned = pinned_volumes(connection).await?;
+    for given in nodes {
+        let node = resolve_node(connection, given).await?;
+        output.line(summary(&stopped_tasks(connection, &node, |_| true).await?, &node))?;
+        for volume in pinned.iter().filter(|volume| volume.node_id == node.id) {
+            let text = format!(
+                "volume {} is pinned on {}; its tasks would wait until you pin it elsewhere",
+                volume.name,
+                node.name()
+            );
+            eprintln!("Warning: {}", one_line(&text));
+        }
+    }
+    eprintln!("{UNCHECKED}");
+    Ok(())
 }
 
 /// Prints the tasks that would stop after this change of each node, and warns about their data.
@@ -28,24 +49,39 @@ pub async fn change(
     let Session { connection, output } = &mut session;
     let services = Service::list(connection, Selection::default()).await;
     let services = services.map_err(Failure::call("list services"))?;
-    let names = Names::all(connection).await?;
+
     for given in nodes {
         let mut node = resolve_node(connection, given).await?;
         let spec = node.spec.get_or_insert_default();
         edit(spec);
         node.role = spec.desired_role;
-        let filters = Filters { node_ids: vec![node.id.clone()], ..Filters::default() };
-        let mut tasks = list(connection, filters).await?;
-        tasks.retain(|task| is_alive(task) && must_leave(task, &node, &services));
-        let mut stopped = Vec::from_iter(tasks.iter().map(|task| name(task, &names)));
-        stopped.sort();
-        let listed = if stopped.is_empty() { "No task".to_owned() } else { stopped.join(", ") };
-        output.line(one_line(&format!("{listed} would have to leave {}.", node.name())))?;
+        let stopped =
+            stopped_tasks(connection, &node, |task| must_leave(task, &node, &services)).await?;
+        output.line(summary(&stopped, &node))?;
         let mut leaving = leaving_tasks(connection, &[node]).await?;
         leaving.retain(|task| stopped.contains(&task.name));
         warn_about_data(&leaving);
     }
+    eprintln!("{UNCHECKED}");
     Ok(())
+}
+
+async fn stopped_tasks(
+    connection: &Connection,
+    node: &Node,
+    must_stop: impl Fn(&Task) -> bool,
+) -> Result<Vec<String>, Failure> {
+    let filters = Filters { node_ids: vec![node.id.clone()], ..Filters::default() };
+    let (tasks, names) = (list(connection, filters).await?, Names::all(connection).await?);
+    let tasks = tasks.iter().filter(|task| is_alive(task) && must_stop(task));
+    let mut stopped = Vec::from_iter(tasks.map(|task| name(task, &names)));
+    stopped.sort();
+    Ok(stopped)
+}
+
+fn summary(stopped: &[String], node: &Node) -> String {
+    let listed = if stopped.is_empty() { "No task".to_owned() } else { stopped.join(", ") };
+    one_line(&format!("{listed} would have to leave {}.", node.name()))
 }
 
 fn must_leave(task: &Task, node: &Node, services: &[Service]) -> bool {

@@ -53,6 +53,9 @@ impl Prune {
             let all = Node::list(&session.connection, Selection::default()).await;
             nodes = all.map_err(Failure::call("list nodes"))?;
             nodes.retain(|node| !is_ours(node.description.as_ref()));
+            if nodes.is_empty() {
+                eprintln!("No node has a Docker Engine.");
+            }
             nodes.sort_by_cached_key(|node| natural(node.name()));
         }
         Ok(nodes)

@@ -39,7 +39,8 @@ fn a_deployment_holds_until_it_is_promoted_or_aborted() {
     let events =
         succeeds(&daemon, "skep events --since 1h --until 0s --type service --type revision");
     assert!(
-        events.contains("canary.new=canary step 1 of 1: starting") && events.contains("(number=4)"),
+        events.contains("canary.new=canary step 1 of 1: starting")
+            && events.contains("(name=shop_web, number=4)"),
         "{events}"
     );
 }

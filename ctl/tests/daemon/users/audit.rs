@@ -18,7 +18,8 @@ const READS: &str = "GetNode ListNodes GetTask ListTasks GetService ListServices
     SubscribeLogs Watch ListAuditRecords GetSignInOptions GetSignInUrl GetDeviceCode GetIdentity \
     ListContainers GetStream GetStatus PlanDeployment WaitDeployment GetReport Diagnose ListMoves \
     Usage Shortages GetRaftStatus Explain Plan GetUsage GetUsageHistory ListTaskPages \
-    WatchSummaries ListUsers GetPolicy ListProviders ListRevisions ListRuns";
+    WatchSummaries ListUsers GetPolicy ListProviders ListRevisions ListRuns PlanRelease \
+    ListLocalVolumes ListVolumeOperations";
 
 async fn records(world: &World) -> Vec<AuditRecord> {
     let listed =

@@ -57,7 +57,7 @@ async fn a_full_disk_loses_no_acknowledged_write_and_keeps_the_unlock_key() {
     manager
         .wait_for("a word on the key", SETTLE_LIMIT, async |manager| {
             let log = manager.log();
-            let line = log.lines().find(|line| line.contains("the node's key cannot be sealed"));
+            let line = log.lines().find(|line| line.contains("cannot re-encrypt the node's key"));
             match line {
                 Some(line) if line.contains("No space left on device") => Ok(()),
                 other => Err(format!("{other:?}")),

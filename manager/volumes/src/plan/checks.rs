@@ -60,7 +60,9 @@ pub fn pins(tables: &Tables, operation: &VolumeOperation) -> Result<()> {
         if operation.kind() == Kind::Move
             && (is_pinned_on(tables, name, to_node_id) || in_use.contains(to_node_id))
         {
-            return refuse(format!("volume {name} is already pinned or in use on {to_hostname}"));
+            return refuse(format!(
+                "volume {name} is already pinned or in use on {to_hostname}; if that data is not needed, see 'skep volume unpin'"
+            ));
         }
     }
     Ok(())

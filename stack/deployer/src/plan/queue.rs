@@ -64,7 +64,13 @@ pub fn queue(
     }
     let digest = &new.deployment.content_digest;
     let same = history.records.first().filter(|last| last.deployment.content_digest == *digest);
-    match same {
+    // A running deployment does not apply a service twice, so a corrected login needs a new one.
+    let lacks_login = |last: &Deployment| {
+        let has = |auth: &str| last.credentials.iter().any(|own| own.registry_auth == auth);
+        last.state() == DeploymentState::Started
+            && !new.deployment.credentials.iter().all(|own| has(&own.registry_auth))
+    };
+    match same.filter(|last| !lacks_login(&last.deployment)) {
         Some(last) if last.is_active() && last.deployment.prune == new.deployment.prune => {
             let last = &mut history.records[0].deployment;
             if !new.deployment.credentials.is_empty()

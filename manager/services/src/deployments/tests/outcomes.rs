@@ -204,3 +204,20 @@ async fn a_stack_that_is_being_planned_does_not_block_another() {
     world.succeed(&shop([service("a", "app:2")])).await;
     assert_eq!(world.images(), ["app:2"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_forgotten_login_reaches_a_stuck_deployment() {
+    let (world, wanted) = (World::new().await, || service("a", CRASHES));
+    world.submit(&shop([wanted()])).await;
+    sleep(Duration::from_secs(5)).await;
+    let options = Some(PullOptions { registry_auth: "token".into() });
+    let request = shop([
+        wanted().with_task(|task| container(task).unwrap().pull_options.clone_from(&options))
+    ]);
+    world.submit(&request).await;
+    world.submit(&request).await;
+    sleep(Duration::from_secs(40)).await;
+    let mut task = world.specs().remove("a").unwrap().task.unwrap();
+    assert_eq!(container(&mut task).unwrap().pull_options, options);
+    assert_eq!(world.history().len(), 2);
+}

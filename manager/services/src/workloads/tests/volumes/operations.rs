@@ -231,3 +231,20 @@ async fn an_undone_move_leaves_a_sticky_service_with_one_pin() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_further_replica_does_not_start_on_an_old_copy() {
+    let mut scene = Scene::of(user("db", 1, STICKY)).await;
+    scene.start_move().await.unwrap();
+    scene.assert_end(Phase::Done, "", "node2").await;
+    // The nodes report no volumes, so the leader would forget the copy.
+    scene.leader = None;
+    let copy =
+        skep_proto::skep::VolumeCopy { name: "data".into(), node_id: "node1".into(), is_old: true };
+    scene.world.store.update(|tx| skep_resources::volumes::record_copy(tx, &copy)).await.unwrap();
+    scene.world.change("db", |spec| scale(spec, 2)).await;
+    scene.world.assert_explained("db", "of which node1 has an old copy");
+    scene.change_leader();
+    pass(120).await;
+    assert_eq!(scene.world.nodes_of("db"), "node2 node1");
+}

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs::{self, File},
-    net::{Ipv4Addr, TcpListener},
+    net::{Ipv4Addr, TcpStream},
     path::PathBuf,
     process::{Child, Command, ExitStatus, Output, Stdio},
     time::{Duration, Instant},
@@ -25,7 +25,8 @@ pub fn own_address() -> Ipv4Addr {
         let mut rng = rand::rng();
         let ip =
             Ipv4Addr::new(127, rng.random_range(1..=254), rng.random(), rng.random_range(1..=254));
-        if TcpListener::bind((ip, 7051)).is_ok() {
+        // A probe that listens could stay open in a process that another test is starting.
+        if TcpStream::connect((ip, 7051)).is_err() {
             return ip;
         }
     }

@@ -14,7 +14,7 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::CaDigest;
-use crate::{provider, tls::unverified_client_config};
+use crate::{PeerName, provider, tls::unverified_client_config};
 
 /// The protocol name of gRPC calls by users. All other connections of users are for the Engine API.
 pub const USER_ALPN: &[u8] = b"skep-user";
@@ -22,11 +22,14 @@ pub const USER_ALPN: &[u8] = b"skep-user";
 /// The name in the certificate of every manager.
 pub(super) const MANAGER_NAME: &str = "skep-manager";
 
-/// Whether a client is no node. Nodes offer HTTP/2, and never HTTP/1.1.
+/// Whether a client is no node. Nodes ask for one of SwarmKit's names, and some engines then offer
+/// no protocol at all. For the first download of the root they offer HTTP/2, and never HTTP/1.1.
 pub fn is_user_hello(hello: &ClientHello<'_>) -> bool {
+    let asks_for = |peer: PeerName| hello.server_name() == Some(&*peer.server_name().to_str());
+    let is_node_name = asks_for(PeerName::Manager) || asks_for(PeerName::Ca);
     let offers =
         |wanted: &[u8]| hello.alpn().is_some_and(|mut names| names.any(|name| name == wanted));
-    !offers(b"h2") || offers(b"http/1.1") || offers(USER_ALPN)
+    !offers(b"h2") && !is_node_name || offers(b"http/1.1") || offers(USER_ALPN)
 }
 
 /// The configuration for gRPC calls to a manager whose CA has this digest. Without one it accepts
@@ -129,5 +132,28 @@ mod tests {
             UnixTime::now(),
         );
         assert!(matches!(verified, Err(Error::InvalidCertificate(_))), "{verified:?}");
+    }
+
+    #[test]
+    fn an_engine_that_offers_no_protocol_is_a_node() {
+        for (name, protocols, is_user) in [
+            ("swarm-manager", "", false),
+            ("swarm-ca", "", false),
+            ("192.0.2.1", "h2", false),
+            ("192.0.2.1", "", true),
+            ("manager.example.org", "h2 http/1.1", true),
+            ("swarm-manager", "skep-user h2", true),
+        ] {
+            let mut config = unverified_client_config();
+            Arc::make_mut(&mut config).alpn_protocols =
+                protocols.split_whitespace().map(Vec::from).collect();
+            let mut client =
+                rustls::ClientConnection::new(config, name.try_into().unwrap()).unwrap();
+            let (mut sent, mut acceptor) = (Vec::new(), rustls::server::Acceptor::default());
+            client.write_tls(&mut sent).unwrap();
+            acceptor.read_tls(&mut &*sent).unwrap();
+            let accepted = acceptor.accept().unwrap().unwrap();
+            assert_eq!(is_user_hello(&accepted.client_hello()), is_user, "{name} {protocols}");
+        }
     }
 }

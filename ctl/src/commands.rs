@@ -7,7 +7,9 @@ use skep_ctl_backup as backup;
 use skep_ctl_base::{
     connect::Connection, errors::Failure, output::Output, remote, session::Session, target::Choice,
 };
-use skep_ctl_services::{config, container, secret, service, stack, stats, task};
+use skep_ctl_services::{
+    certificate, config, container, proxy, secret, service, stack, stats, task,
+};
 use skep_ctl_swarm::{
     audit, docker_context, doctor, events, info, network, node, raft, status, support_bundle,
     swarm, user, version, volume,
@@ -110,6 +112,12 @@ enum Command {
     /// Deploy and manage stacks: services of Compose files, together
     #[command(subcommand)]
     Stack(stack::Command),
+    /// Deploy Traefik, which serves HTTPS for services with the label skep.https
+    #[command(subcommand)]
+    Proxy(proxy::Command),
+    /// Manage the HTTPS certificates of services
+    #[command(subcommand)]
+    Certificate(certificate::Command),
     /// Replace the managers of a running Docker Swarm, or restore them
     #[command(subcommand)]
     Takeover(takeover::Command),
@@ -174,6 +182,7 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
             complete.run(skep_input::without_empty_variables(Arguments::command())).await
         }
         Command::Stack(stack::Command::Config(config)) => config.run(),
+        Command::Proxy(proxy::Command::Config(config)) => config.run(),
         Command::Backup(backup::Command::Inspect(inspect)) => inspect.run(),
         Command::Backup(backup::Command::Verify(verify)) => verify.run(),
         Command::Context(command) => remote::commands::run(command),
@@ -242,6 +251,8 @@ async fn execute(command: Command, session: Session) -> Result<(), Failure> {
         Command::Volume(command) => volume::run(command, session).await,
         Command::Stack(command) => stack::run(command, session).await,
         Command::Backup(command) => backup::run(command, session).await,
+        Command::Proxy(command) => proxy::run(command, session).await,
+        Command::Certificate(command) => certificate::run(command, session).await,
         Command::Raft(command) => raft::run(command, session).await,
         Command::Events(events) => events.run(session).await,
         Command::User(command) => user::run(command, session).await,

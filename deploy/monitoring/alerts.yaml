@@ -158,3 +158,10 @@ groups:
         annotations:
           summary: "the newest backup of the swarm is older than two intervals"
           description: "The log of the leader has the reason: often a full disk. See docs/operations/backup.md, \"Backups on schedule\"."
+      - alert: SkepHttpsCertificateFailing
+        expr: max by (job, name) (skep_https_certificate_failing) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.name }} gets no new certificate"
+          description: "`skep certificate ls` has the reason and the expiry: docs/guides/https.md, \"When it does not work\"."

@@ -14,6 +14,7 @@ pub mod dead_managers;
 mod deprecated;
 pub mod expiring_body;
 mod grpc;
+mod https;
 pub mod ids;
 pub mod interned;
 mod job_run;

@@ -52,6 +52,11 @@ redacted! {
     skep::SignInRequest { provider, redirect_uri; id_token, code, code_verifier, device_code }
     skep::SignInResponse { name; token }
     skep::VolumeCommand { action, name, transfer_id, image; registry_auth }
+    skep::AcmeAccount { directory, email, profile, url; key }
+    skep::SiteCertificate { name, issued, renew_at, order_url, failures, error; order_key }
+    skep::IssuedCertificate { names, serial, not_after; key }
+    skep::SetAcmeAccountRequest { email, directory, profile, binding_id; binding_key }
+    skep::ImportCertificateRequest { is_adopted, dry_run; pem }
     skep::ExecOptions { user, working_dir, tty, privileged; command, env }
 }
 

@@ -77,6 +77,7 @@ pub(super) const SERVICES: &[Service] = &[
         ..service("skep.v1.Authentication", CLIENTS_ONLY)
     },
     service("skep.v1.Backups", CLIENTS_ONLY),
+    Service { repeatable: &["List*"], ..service("skep.v1.Certificates", LEADER_FOR_CLIENTS) },
     service("skep.v1.Containers", CLIENTS_ONLY),
     service("skep.v1.Daemon", CLIENTS_ONLY),
     Service {

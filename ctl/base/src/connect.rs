@@ -12,12 +12,13 @@ use skep_proto::{
     skep::{
         GetStatusRequest, GetStatusResponse, audit_client::AuditClient,
         authentication_client::AuthenticationClient, backups_client::BackupsClient,
-        daemon_client::DaemonClient, deployments_client::DeploymentsClient,
-        diagnosis_client::DiagnosisClient, images_client::ImagesClient,
-        local_volumes_client::LocalVolumesClient, moves_client::MovesClient,
-        networks_client::NetworksClient, raft_admin_client::RaftAdminClient,
-        restore_client::RestoreClient, scheduling_client::SchedulingClient,
-        stats_client::StatsClient, users_client::UsersClient, workloads_client::WorkloadsClient,
+        certificates_client::CertificatesClient, daemon_client::DaemonClient,
+        deployments_client::DeploymentsClient, diagnosis_client::DiagnosisClient,
+        images_client::ImagesClient, local_volumes_client::LocalVolumesClient,
+        moves_client::MovesClient, networks_client::NetworksClient,
+        raft_admin_client::RaftAdminClient, restore_client::RestoreClient,
+        scheduling_client::SchedulingClient, stats_client::StatsClient, users_client::UsersClient,
+        workloads_client::WorkloadsClient,
     },
     swarmkit::{control_client::ControlClient, watch_client::WatchClient},
 };
@@ -193,6 +194,11 @@ impl Connection {
     /// The client for the local volumes of nodes.
     pub fn volumes(&self) -> LocalVolumesClient<Channel> {
         LocalVolumesClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
+    }
+
+    /// The client for the certificates of services.
+    pub fn certificates(&self) -> CertificatesClient<Channel> {
+        CertificatesClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
     /// The audit log.

@@ -20,11 +20,16 @@ const PAYLOAD_BYTES_MAX: u64 = 4 << 20;
 
 /// The content of `file`, byte for byte; `-` is the standard input.
 pub fn payload(file: &str) -> Result<Zeroizing<Vec<u8>>, Failure> {
+    bytes(file, PAYLOAD_BYTES_MAX)
+}
+
+/// Like [`payload`], with another limit.
+pub fn bytes(file: &str, bytes_max: u64) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let failed = |source| Failure::Input { what: name_of(file), source };
     let mut bytes = Zeroizing::new(Vec::new());
-    open(file)?.take(PAYLOAD_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(failed)?;
-    if bytes.len() as u64 > PAYLOAD_BYTES_MAX {
-        let too_large = format!("is larger than {PAYLOAD_BYTES_MAX} bytes");
+    open(file)?.take(bytes_max + 1).read_to_end(&mut bytes).map_err(failed)?;
+    if bytes.len() as u64 > bytes_max {
+        let too_large = format!("is larger than {bytes_max} bytes");
         return Err(failed(io::Error::new(io::ErrorKind::FileTooLarge, too_large)));
     }
     Ok(bytes)

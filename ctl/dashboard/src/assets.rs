@@ -55,6 +55,7 @@ const ALL: &[Asset] = assets! {
     "pages/topology.js"
     "pages/usage.js"
     "pages/volumes.js"
+    "pages/certificates.js"
     "palette.js"
     "parts.css"
     "parts.js"

@@ -23,6 +23,7 @@ export const PATHS = [
   '/nodes',
   '/networks',
   '/volumes',
+  '/certificates',
   '/secrets',
   '/configs',
   '/managers',

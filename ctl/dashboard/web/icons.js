@@ -10,6 +10,7 @@ const LINES = {
   stacks: 'M8 2.2 14 5.2 8 8.2 2 5.2zM2 8.2l6 3 6-3M2 11l6 3 6-3',
   tasks: 'M2.5 4.2h1M6 4.2h7.5M2.5 8h1M6 8h7.5M2.5 11.8h1M6 11.8h7.5',
   nodes: 'M2.5 2.8h11v4.2h-11zM2.5 9h11v4.2h-11zM5 4.9h.2M5 11.1h.2',
+  certificates: 'M8 2l5 2v4c0 3-2.2 5-5 6c-2.8-1-5-3-5-6V4zM5.8 8l1.6 1.6l2.8-3',
   volumes: 'M3 4a5 1.8 0 1 0 10 0a5 1.8 0 1 0-10 0v8a5 1.8 0 0 0 10 0V4M3 8a5 1.8 0 0 0 10 0',
   networks: 'M6 2.5h4v3H6zM2 10.5h4v3H2zM10 10.5h4v3h-4zM8 5.5V8M4 10.5V8h8v2.5',
   secrets: 'M4 7h8v6.5H4zM5.5 7V5a2.5 2.5 0 0 1 5 0v2M8 9.5v1.5',

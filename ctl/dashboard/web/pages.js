@@ -3,6 +3,7 @@
 /** @import {Child} from './dom.js' */
 
 import { auditPage } from './pages/audit.js';
+import { certificatesPage } from './pages/certificates.js';
 import { managersPage } from './pages/managers.js';
 import { eventsPage } from './pages/events.js';
 import { logsPage } from './pages/logs.js';
@@ -36,6 +37,7 @@ export const PAGES = [
   { name: 'nodes', title: 'Nodes', keys: 'n', group: 2, view: nodesPage, detail: nodePage },
   { name: 'networks', title: 'Networks', keys: 'w', group: 3, view: networksPage },
   { name: 'volumes', title: 'Volumes', keys: 'v', group: 3, view: volumesPage },
+  { name: 'certificates', title: 'Certificates', keys: 'h', group: 3, view: certificatesPage },
   { name: 'secrets', title: 'Secrets', keys: 'x', group: 3, view: secretsPage },
   { name: 'configs', title: 'Configs', keys: 'c', group: 3, view: configsPage },
   { name: 'managers', title: 'Managers', keys: 'm', group: 4, view: managersPage },

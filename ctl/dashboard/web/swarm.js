@@ -21,6 +21,7 @@ export function emptyTables() {
     'shortage',
     'finding',
     'volume',
+    'certificate',
     'sample',
     'event',
     'task',

@@ -35,6 +35,7 @@
  *   objects: string[]}} Finding
  * @typedef {{id: string, name: string, node: string, size: number | null, is_pinned: boolean, services: string[],
  *   last_backup: number | null, status: string}} Volume
+ * @typedef {{id: string, service: string, source: string, status: string, expires: number, problem: string}} Certificate
  * @typedef {{id: string, created: number, root_until: number, rotates_root: boolean, is_locked: boolean,
  *   address_pools: string[]}} Cluster
  *
@@ -57,7 +58,7 @@
  *
  * @typedef {{daemon: Daemon, raft: Raft, cluster: Cluster, manager: Manager, node: SwarmNode, service: Service, network: Network,
  *   secret: Named, config: Named, deployment: Deployment, usage: Usage, shortage: string[], finding: Finding[],
- *   volume: Volume[],
+ *   volume: Volume[], certificate: Certificate[],
  * sample: Sample, event: SwarmEvent,
  *   task: Task}} Rows
  */

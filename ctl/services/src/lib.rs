@@ -7,9 +7,11 @@
 #[macro_use]
 extern crate skep_ctl_base;
 
+pub mod certificate;
 pub mod config;
 pub mod container;
 mod payload;
+pub mod proxy;
 pub mod secret;
 pub mod service;
 pub mod stack;

@@ -80,6 +80,7 @@ changed! {
     skep::PlanResponse: |reply, scope| placements(reply.placement.iter_mut(), reply.notes.iter_mut(), scope);
     skep::ListLocalVolumesResponse: |reply, scope| retain(&mut reply.volumes, scope);
     skep::VolumeOperations: |reply, scope| retain(&mut reply.operations, scope);
+    skep::ListCertificatesResponse: |reply, scope| certificates(reply, scope);
     skep::ListMovesResponse: |reply, scope| moves(reply, scope);
     skep::NetworkUsageResponse: |reply, scope| usage(reply, scope);
     skep::NetworkShortagesResponse: |reply, scope| if !scope.may(Discover, None) { *reply = Default::default() };
@@ -158,6 +159,14 @@ fn placements<'r>(
             rejection.nodes.iter_mut().map(|node| &mut node.detail).chain([&mut rejection.hint])
         });
         details.chain(&mut placement.hints).for_each(|text| scope.scrub(text));
+    }
+}
+
+fn certificates(reply: &mut skep::ListCertificatesResponse, scope: &Scope<'_>) {
+    reply.account = None;
+    reply.certificates.retain(|summary| scope.may_for_service(View, &summary.service_id));
+    for summary in &mut reply.certificates {
+        summary.route_problems.iter_mut().for_each(|text| scope.scrub(text));
     }
 }
 

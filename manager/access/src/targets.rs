@@ -85,6 +85,10 @@ targets! {
     skep::ImportVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id).flag(request.replace, "replace").flag(request.dry_run, "dry run");
     skep::MoveVolumesRequest: |request, tables| moved_volumes(tables, request).flag(request.replace, "replace").flag(request.dry_run, "dry run");
     skep::CancelVolumeOperationsRequest: |request, _| named(&request.name);
+    skep::SetAcmeAccountRequest: |request, _| named("account").with(request.directory());
+    skep::ImportCertificateRequest: |request, _| named("certificate").flag(request.dry_run, "dry run");
+    skep::RenewCertificateRequest: |request, _| named(&request.name);
+    skep::RemoveCertificateRequest: |request, _| named(&request.name).flag(request.dry_run, "dry run");
     skep::DrainRequest: |request, tables| nodes(tables, &request.node_ids);
     skep::RebalanceRequest: |request, tables| services(tables, &request.service_ids).flag(request.dry_run, "dry run");
     skep::CancelRebalanceRequest: |request, tables| services(tables, &request.service_ids);

@@ -1,7 +1,7 @@
 //! What a daemon does with the Docker Engine of its machine: [`local_engine`] pairs with it,
 //! [`socket_mounts`] keeps the right socket in its containers, and `containers` answers the
 //! managers' calls to them. `disks` measures its space, and `images` frees it. `volumes`
-//! reports and copies its volumes.
+//! reports and copies its volumes. `proxy` gives Traefik its file and answers challenges.
 
 #![forbid(unsafe_code)]
 
@@ -9,5 +9,7 @@ mod containers;
 mod disks;
 mod images;
 pub mod local_engine;
+mod net_namespace;
+mod proxy;
 pub mod socket_mounts;
 mod volumes;

@@ -198,6 +198,7 @@ fn register_manager(
     skep_services::workloads::register_metrics(registry, tables);
     skep_services::usage::register_metrics(registry, tables, &services.reports.samples());
     skep_services::volumes::register_metrics(registry, tables, &services.reports.samples());
+    skep_services::https::register_metrics(registry, tables, services.https.now());
     let (nodes, calls) = services.links.counts();
     gauge(
         registry,

@@ -10,6 +10,7 @@ pub mod containers;
 pub mod dead_managers;
 pub mod deployments;
 pub mod gossip;
+pub mod https;
 pub mod images;
 pub mod keys;
 pub mod logs;

@@ -42,7 +42,7 @@ pub fn of_spec(spec: &ServiceSpec) -> Vec<String> {
     warnings.extend(role_without_socket(spec));
     let is_single = matches!(spec.mode, Some(Mode::Replicated(mode)) if mode.replicas == 1);
     let is_delayed = matches!(ServiceSettings::of(spec).leaving_time(), Ok(Some(_)));
-    if is_single && !starts_first(spec) && is_delayed {
+    if is_single && !starts_first(spec) && is_delayed && !crate::https::is_routed(spec) {
         warnings.push(format!(
             "with one replica and the update order stop-first, {} only makes each outage longer; use start-first or more replicas",
             labels::DRAIN_DELAY

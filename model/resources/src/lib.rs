@@ -16,6 +16,7 @@ pub mod blocked;
 pub mod canary;
 pub mod data_warnings;
 pub mod deployment;
+pub mod https;
 pub mod job_schedule;
 mod read;
 pub mod revision;
@@ -53,6 +54,19 @@ pub trait Typed: prost::Message + Default {
 /// without case.
 pub fn is_reserved(name: &str) -> bool {
     name.get(..KIND_PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(KIND_PREFIX))
+}
+
+/// Whether resources of this kind hold keys or digests, which no reply may contain.
+pub fn is_confidential(kind: &str) -> bool {
+    use skep_proto::skep::{AcmeAccount, IdentityProvider, SiteCertificate, User, UserAuthority};
+    [
+        User::KIND,
+        UserAuthority::KIND,
+        IdentityProvider::KIND,
+        AcmeAccount::KIND,
+        SiteCertificate::KIND,
+    ]
+    .contains(&kind)
 }
 
 /// The name of the resource with this key: `KIND/first/second/`. Names are unique without case, so

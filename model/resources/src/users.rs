@@ -68,8 +68,3 @@ pub fn policy(tables: &Tables, stack: &str) -> Result<StackPolicy, ReadError> {
     let empty = || StackPolicy { stack: stack.to_owned(), ..Default::default() };
     Ok(get(tables, &[stack])?.unwrap_or_else(empty))
 }
-
-/// Whether resources of this kind hold keys or digests, which no reply may contain.
-pub fn is_confidential(kind: &str) -> bool {
-    [User::KIND, UserAuthority::KIND, IdentityProvider::KIND].contains(&kind)
-}

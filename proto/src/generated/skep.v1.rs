@@ -1121,6 +1121,461 @@ pub mod former_members_server {
         }
     }
 }
+/// Stored as a resource. There is one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct AcmeAccount {
+    #[prost(string, tag = "1")]
+    pub directory: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub email: ::prost::alloc::string::String,
+    /// PEM of the CAs that the directory's own certificate is checked against; empty for those of the machine.
+    #[prost(string, tag = "3")]
+    pub roots: ::prost::alloc::string::String,
+    /// The CA's profile for new orders; empty for its default.
+    #[prost(string, tag = "4")]
+    pub profile: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub url: ::prost::alloc::string::String,
+    /// PKCS #8.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub key: ::prost::bytes::Bytes,
+}
+/// Stored as a resource, one for each name. An imported certificate is stored for each of its names.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct SiteCertificate {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "CertificateSource", tag = "2")]
+    pub source: i32,
+    #[prost(int64, tag = "3")]
+    pub created_at: i64,
+    /// Not set until the first order has succeeded.
+    #[prost(message, optional, tag = "4")]
+    pub issued: ::core::option::Option<IssuedCertificate>,
+    /// When the next order is due, if there is a certificate.
+    #[prost(int64, tag = "5")]
+    pub renew_at: i64,
+    /// When to ask the CA for its renewal window.
+    #[prost(int64, tag = "6")]
+    pub window_check_at: i64,
+    /// Whether the CA has named one.
+    #[prost(bool, tag = "7")]
+    pub has_window: bool,
+    /// Whether an administrator has asked for an order.
+    #[prost(bool, tag = "8")]
+    pub is_requested: bool,
+    /// PEM of the key for the open order. It is stored before the order is placed.
+    #[prost(string, tag = "9")]
+    pub order_key: ::prost::alloc::string::String,
+    #[prost(string, tag = "10")]
+    pub order_url: ::prost::alloc::string::String,
+    /// The last orders since a certificate was issued.
+    #[prost(int64, repeated, tag = "11")]
+    pub attempts: ::prost::alloc::vec::Vec<i64>,
+    /// Failures in a row.
+    #[prost(uint32, tag = "12")]
+    pub failures: u32,
+    /// The cause of the last one.
+    #[prost(string, tag = "13")]
+    pub error: ::prost::alloc::string::String,
+    /// The end of the backoff.
+    #[prost(int64, tag = "14")]
+    pub retry_at: i64,
+    /// The end of the CA's rate limit.
+    #[prost(int64, tag = "15")]
+    pub limited_until: i64,
+    /// Why the leader's own request for the name did not reach a proxy.
+    #[prost(string, tag = "16")]
+    pub check_problem: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct IssuedCertificate {
+    /// PEM, with the leaf first.
+    #[prost(string, tag = "1")]
+    pub chain: ::prost::alloc::string::String,
+    /// PEM.
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "3")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "4")]
+    pub issuer: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub serial: ::prost::alloc::string::String,
+    #[prost(int64, tag = "6")]
+    pub not_before: i64,
+    #[prost(int64, tag = "7")]
+    pub not_after: i64,
+    #[prost(int64, tag = "8")]
+    pub stored_at: i64,
+}
+/// Each field that is set narrows the list.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListCertificatesRequest {
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "2")]
+    pub service_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub stack: ::prost::alloc::string::String,
+    /// Also connect from a proxy to each service's port.
+    #[prost(bool, tag = "4")]
+    pub checks_ports: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListCertificatesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub certificates: ::prost::alloc::vec::Vec<CertificateSummary>,
+    /// Why proxies do not have the current routes and certificates.
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Without its key.
+    #[prost(message, optional, tag = "3")]
+    pub account: ::core::option::Option<AcmeAccount>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CertificateSummary {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "certificate_summary::Status", tag = "2")]
+    pub status: i32,
+    #[prost(enumeration = "CertificateSource", tag = "3")]
+    pub source: i32,
+    #[prost(string, tag = "4")]
+    pub service_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub service_name: ::prost::alloc::string::String,
+    /// Without chain and key. It may be a wildcard certificate that covers the name.
+    #[prost(message, optional, tag = "6")]
+    pub issued: ::core::option::Option<IssuedCertificate>,
+    #[prost(int64, tag = "7")]
+    pub next_order_at: i64,
+    #[prost(uint32, tag = "8")]
+    pub failures: u32,
+    /// What keeps the name from getting a certificate.
+    #[prost(string, repeated, tag = "9")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What keeps requests from reaching the service.
+    #[prost(string, repeated, tag = "10")]
+    pub route_problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `CertificateSummary`.
+pub mod certificate_summary {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Status {
+        /// The first order is due or open.
+        Pending = 0,
+        Valid = 1,
+        Renewing = 2,
+        /// Still valid, but its renewal fails, or it must be replaced by hand.
+        Expiring = 3,
+        Expired = 4,
+        /// There is no certificate, and no order succeeds.
+        Failed = 5,
+        /// No service has the name.
+        Unused = 6,
+    }
+    impl Status {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Pending => "STATUS_PENDING",
+                Self::Valid => "STATUS_VALID",
+                Self::Renewing => "STATUS_RENEWING",
+                Self::Expiring => "STATUS_EXPIRING",
+                Self::Expired => "STATUS_EXPIRED",
+                Self::Failed => "STATUS_FAILED",
+                Self::Unused => "STATUS_UNUSED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATUS_PENDING" => Some(Self::Pending),
+                "STATUS_VALID" => Some(Self::Valid),
+                "STATUS_RENEWING" => Some(Self::Renewing),
+                "STATUS_EXPIRING" => Some(Self::Expiring),
+                "STATUS_EXPIRED" => Some(Self::Expired),
+                "STATUS_FAILED" => Some(Self::Failed),
+                "STATUS_UNUSED" => Some(Self::Unused),
+                _ => None,
+            }
+        }
+    }
+}
+/// A field that is not set keeps its value.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct SetAcmeAccountRequest {
+    #[prost(string, optional, tag = "1")]
+    pub email: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "2")]
+    pub directory: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "3")]
+    pub roots: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "4")]
+    pub profile: ::core::option::Option<::prost::alloc::string::String>,
+    /// External account binding. It is not stored.
+    #[prost(string, tag = "5")]
+    pub binding_id: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "6")]
+    pub binding_key: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct ImportCertificateRequest {
+    /// The certificate, its chain and its key, in any order.
+    #[prost(string, tag = "1")]
+    pub pem: ::prost::alloc::string::String,
+    /// Whether it comes from another ACME client.
+    #[prost(bool, tag = "2")]
+    pub is_adopted: bool,
+    #[prost(bool, tag = "3")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewCertificateRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveCertificateRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub force: bool,
+    #[prost(bool, tag = "3")]
+    pub dry_run: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CertificateChange {
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// From the leader to a node that runs a proxy. The data of the call is the proxy's file, or nothing. In that case the node
+/// fails with NOT_FOUND unless its file has the digest.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProxyCommand {
+    /// SHA-256.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub file_digest: ::prost::bytes::Bytes,
+    /// The running proxies.
+    #[prost(string, repeated, tag = "2")]
+    pub container_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The answers to the open challenges, by token.
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub challenges: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// If it is set, the node only connects to this IP:PORT from the first container. It fails with ABORTED if it cannot.
+    #[prost(string, tag = "4")]
+    pub probe_address: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum CertificateSource {
+    /// Renewed while a service has the name.
+    Ordered = 0,
+    /// From another ACME client; renewed until it is removed.
+    Adopted = 1,
+    /// Not renewed.
+    Uploaded = 2,
+}
+impl CertificateSource {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Ordered => "CERTIFICATE_SOURCE_ORDERED",
+            Self::Adopted => "CERTIFICATE_SOURCE_ADOPTED",
+            Self::Uploaded => "CERTIFICATE_SOURCE_UPLOADED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CERTIFICATE_SOURCE_ORDERED" => Some(Self::Ordered),
+            "CERTIFICATE_SOURCE_ADOPTED" => Some(Self::Adopted),
+            "CERTIFICATE_SOURCE_UPLOADED" => Some(Self::Uploaded),
+            _ => None,
+        }
+    }
+}
+crate::grpc::impl_wire!(ListCertificatesRequest);
+crate::grpc::impl_wire!(ListCertificatesResponse);
+crate::grpc::impl_wire!(SetAcmeAccountRequest);
+crate::grpc::impl_wire!(CertificateChange);
+crate::grpc::impl_wire!(ImportCertificateRequest);
+crate::grpc::impl_wire!(RenewCertificateRequest);
+crate::grpc::impl_wire!(RemoveCertificateRequest);
+/// The client of `Certificates`.
+pub mod certificates_client {
+    use tonic::codegen::*;
+    /// The leader answers. No reply contains a key.
+    #[derive(Clone, Debug)]
+    pub struct CertificatesClient<T> {
+        caller: crate::grpc::client::Caller<T>,
+    }
+    crate::grpc::client::impl_client!(CertificatesClient);
+    impl<T> CertificatesClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
+    {
+        pub async fn list_certificates(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListCertificatesRequest>,
+        ) -> Result<tonic::Response<super::ListCertificatesResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Certificates/ListCertificates", request.into_request())
+                .await
+        }
+        pub async fn set_acme_account(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetAcmeAccountRequest>,
+        ) -> Result<tonic::Response<super::CertificateChange>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Certificates/SetAcmeAccount", request.into_request())
+                .await
+        }
+        pub async fn import_certificate(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ImportCertificateRequest>,
+        ) -> Result<tonic::Response<super::CertificateChange>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Certificates/ImportCertificate", request.into_request())
+                .await
+        }
+        pub async fn renew_certificate(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RenewCertificateRequest>,
+        ) -> Result<tonic::Response<super::CertificateChange>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Certificates/RenewCertificate", request.into_request())
+                .await
+        }
+        pub async fn remove_certificate(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveCertificateRequest>,
+        ) -> Result<tonic::Response<super::CertificateChange>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Certificates/RemoveCertificate", request.into_request())
+                .await
+        }
+    }
+}
+/// The server of `Certificates`.
+pub mod certificates_server {
+    use tonic::codegen::*;
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Certificates";
+    /// The methods that a [`CertificatesServer`] calls.
+    #[async_trait]
+    pub trait Certificates: Send + Sync + 'static {
+        async fn list_certificates(
+            &self,
+            request: tonic::Request<super::ListCertificatesRequest>,
+        ) -> Result<tonic::Response<super::ListCertificatesResponse>, tonic::Status>;
+        async fn set_acme_account(
+            &self,
+            request: tonic::Request<super::SetAcmeAccountRequest>,
+        ) -> Result<tonic::Response<super::CertificateChange>, tonic::Status>;
+        async fn import_certificate(
+            &self,
+            request: tonic::Request<super::ImportCertificateRequest>,
+        ) -> Result<tonic::Response<super::CertificateChange>, tonic::Status>;
+        async fn renew_certificate(
+            &self,
+            request: tonic::Request<super::RenewCertificateRequest>,
+        ) -> Result<tonic::Response<super::CertificateChange>, tonic::Status>;
+        async fn remove_certificate(
+            &self,
+            request: tonic::Request<super::RemoveCertificateRequest>,
+        ) -> Result<tonic::Response<super::CertificateChange>, tonic::Status>;
+    }
+    /// The leader answers. No reply contains a key.
+    #[derive(Debug)]
+    pub struct CertificatesServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(CertificatesServer);
+    impl<T, B> Service<http::Request<B>> for CertificatesServer<T>
+    where
+        T: Certificates,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
+                "/skep.v1.Certificates/ListCertificates" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::list_certificates(service, call),
+                        )
+                }
+                "/skep.v1.Certificates/SetAcmeAccount" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::set_acme_account(service, call),
+                        )
+                }
+                "/skep.v1.Certificates/ImportCertificate" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::import_certificate(service, call),
+                        )
+                }
+                "/skep.v1.Certificates/RenewCertificate" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::renew_certificate(service, call),
+                        )
+                }
+                "/skep.v1.Certificates/RemoveCertificate" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::remove_certificate(service, call),
+                        )
+                }
+                _ => crate::grpc::server::unimplemented(),
+            }
+        }
+    }
+}
 /// Stored: a node has a volume of this name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VolumeCopy {
@@ -2546,6 +3001,8 @@ pub struct NodeCommand {
     pub images: ::core::option::Option<ImageCommand>,
     #[prost(message, optional, tag = "5")]
     pub volume: ::core::option::Option<VolumeCommand>,
+    #[prost(message, optional, tag = "6")]
+    pub proxy: ::core::option::Option<ProxyCommand>,
 }
 /// Except for STATE and FORWARD, each is a request of Docker's Engine API, and the data is its body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -38,6 +38,7 @@ const SOURCES: &[&str] = &[
     "skep/v1/daemon.proto",
     "skep/v1/deployments.proto",
     "skep/v1/diagnosis.proto",
+    "skep/v1/https.proto",
     "skep/v1/images.proto",
     "skep/v1/lists.proto",
     "skep/v1/moves.proto",
@@ -93,6 +94,11 @@ const SECRETS: &[&str] = &[
     ".skep.v1.SignInResponse",
     ".skep.v1.ExecOptions",
     ".skep.v1.VolumeCommand",
+    ".skep.v1.AcmeAccount",
+    ".skep.v1.SiteCertificate",
+    ".skep.v1.IssuedCertificate",
+    ".skep.v1.SetAcmeAccountRequest",
+    ".skep.v1.ImportCertificateRequest",
 ];
 
 /// Fields whose message many objects have in common: they hold it shared, see `shared.rs`.

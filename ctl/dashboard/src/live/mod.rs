@@ -2,10 +2,12 @@
 //! and `timeline` keep it up to date, `history` has the last changes. Any number of browsers cost
 //! the daemon the same as one.
 
+mod certificates;
 mod deployment;
 mod findings;
 mod follow;
 mod history;
+mod listing;
 mod machines;
 mod poll;
 mod restarts;
@@ -81,6 +83,7 @@ impl Live {
         tasks.spawn(poll::ask_leader(live.clone(), backend));
         tasks.spawn(findings::run(live.clone(), channel.clone()));
         tasks.spawn(volumes::run(live.clone(), channel.clone()));
+        tasks.spawn(certificates::run(live.clone(), channel.clone()));
         tasks.spawn(poll::run(live.clone(), channel));
         live
     }

@@ -32,6 +32,8 @@ pub enum Kind {
     Finding,
     /// The local volumes of all nodes, in one row.
     Volume,
+    /// The certificates of services, in one row.
+    Certificate,
     /// Numbers at a time, for plots.
     Sample,
     /// An entry of the timeline.

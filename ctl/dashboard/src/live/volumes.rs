@@ -1,25 +1,12 @@
 //! The volumes of all nodes, for as long as a browser is connected.
 
-use std::time::Duration;
-
 use serde::Serialize;
 use skep_client::channel::Channel;
 use skep_proto::skep::{
     ListLocalVolumesRequest, LocalVolume, local_volumes_client::LocalVolumesClient,
 };
-use tokio::time::{Instant, sleep, timeout};
 
-use super::{
-    Live,
-    tables::{Kind, Phase},
-};
-
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A list reads all tasks. The next one comes after this many times its duration.
-const DELAY_FACTOR: u32 = 50;
-const DELAY_MAX: Duration = Duration::from_secs(30);
-const LIST_TIMEOUT: Duration = Duration::from_secs(10);
-const REPLY_BYTES_MAX: usize = 256 << 20;
+use super::{Live, listing, tables::Kind};
 
 #[derive(Serialize)]
 struct Row<'v> {
@@ -34,23 +21,16 @@ struct Row<'v> {
     status: String,
 }
 
-/// Never returns. While the volumes are not known, there is no row.
+/// Never returns.
 pub async fn run(live: Live, channel: Channel) {
-    let mut client = LocalVolumesClient::new(channel).max_decoding_message_size(REPLY_BYTES_MAX);
-    loop {
-        let began = Instant::now();
-        if live.has_browsers()
-            && let Ok(Ok(reply)) =
-                timeout(LIST_TIMEOUT, client.list_local_volumes(ListLocalVolumesRequest::default()))
-                    .await
-        {
-            let rows: Vec<Row<'_>> = reply.get_ref().volumes.iter().map(row).collect();
-            live.change(|tables| tables.set(Kind::Volume, "all", 0, Phase::default(), &rows));
-        } else {
-            live.change(|tables| tables.remove(Kind::Volume, "all"));
-        }
-        sleep((DELAY_FACTOR * began.elapsed()).clamp(POLL_INTERVAL, DELAY_MAX)).await;
-    }
+    let client =
+        LocalVolumesClient::new(channel).max_decoding_message_size(listing::REPLY_BYTES_MAX);
+    let list = || async {
+        let reply =
+            client.clone().list_local_volumes(ListLocalVolumesRequest::default()).await.ok()?;
+        serde_json::to_value(Vec::from_iter(reply.get_ref().volumes.iter().map(row))).ok()
+    };
+    listing::follow(live, Kind::Volume, list).await;
 }
 
 fn row(volume: &LocalVolume) -> Row<'_> {

@@ -61,7 +61,9 @@ impl Create {
         let service = create(&session.connection, &name, spec).await?;
         warnings::print(&session.connection, &service).await;
         session.output.line(&service.id)?;
-        self.wait.wait(&session.connection, &service, Operation::Update).await
+        self.wait.wait(&session.connection, &service, Operation::Update).await?;
+        crate::certificate::report::of_service(&session.connection, &service, &self.wait).await;
+        Ok(())
     }
 
     async fn spec(&self, connection: &Connection) -> Result<ServiceSpec, Failure> {

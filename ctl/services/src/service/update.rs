@@ -132,7 +132,9 @@ impl Update {
         let service = change(&connection, &self.service, edit).await?;
         warnings::print(&connection, &service).await;
         session.output.line(&self.service)?;
-        self.wait.wait(&connection, &service, Operation::Update).await
+        self.wait.wait(&connection, &service, Operation::Update).await?;
+        crate::certificate::report::of_service(&connection, &service, &self.wait).await;
+        Ok(())
     }
 
     async fn edit(&self, connection: &Connection, spec: &mut ServiceSpec) -> Result<(), Failure> {

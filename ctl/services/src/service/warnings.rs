@@ -32,7 +32,7 @@ pub async fn print(connection: &Connection, service: &Service) {
         );
     }
     let mut ignored = Vec::new();
-    for since in [Since::Moves, Since::Workloads, Since::Volumes] {
+    for since in [Since::Moves, Since::Workloads, Since::Volumes, Since::Certificates] {
         let used: Vec<&str> = SETTINGS
             .iter()
             .filter(|setting| setting.since == since && !setting.without_skep.is_empty())
@@ -68,6 +68,10 @@ async fn leader_predates(connection: &Connection, since: Since) -> bool {
         Since::Volumes => {
             let probe = connection.request(Default::default());
             connection.volumes().list_volume_operations(probe).await.err()
+        }
+        Since::Certificates => {
+            let probe = connection.request(Default::default());
+            connection.certificates().list_certificates(probe).await.err()
         }
         Since::Workloads => {
             let probe = connection.request(ListRunsRequest::default());

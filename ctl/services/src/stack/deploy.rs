@@ -47,6 +47,21 @@ pub struct Deploy {
 }
 
 impl Deploy {
+    pub(crate) fn of_file(
+        file: std::path::PathBuf,
+        stack: &str,
+        rollout: RolloutOptions,
+    ) -> Deploy {
+        Deploy {
+            files: Files::only(file),
+            prune: false,
+            resolve_image: None,
+            with_registry_auth: false,
+            rollout,
+            stack: Some(stack.to_owned()),
+        }
+    }
+
     /// Deploys the stack, or shows what would change.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let is_strict = self.files.strict;

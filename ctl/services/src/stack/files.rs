@@ -34,6 +34,10 @@ pub struct Files {
 }
 
 impl Files {
+    pub(super) fn only(file: PathBuf) -> Files {
+        Files { files: vec![file], env_file: Vec::new(), profile: Vec::new(), strict: false }
+    }
+
     /// Reads the files. Says which fields a swarm ignores.
     pub(crate) fn read(self) -> Result<Project, Failure> {
         let source = Source {

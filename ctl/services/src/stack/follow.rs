@@ -77,7 +77,13 @@ impl RolloutOptions {
                 return Ok(());
             }
         }
-        follow(session, &request.stack, number, &plan.services, &self.wait).await
+        follow(session, &request.stack, number, &plan.services, &self.wait).await?;
+        crate::certificate::report::of_stack(&session.connection, &request.stack, &self.wait).await;
+        Ok(())
+    }
+
+    pub(crate) fn is_dry_run(&self) -> bool {
+        self.dry_run.is_asked()
     }
 }
 

@@ -23,6 +23,8 @@ mod status;
 
 use clap::Subcommand;
 
+pub(crate) use deploy::Deploy;
+pub(crate) use follow::RolloutOptions;
 pub use list::services_by_stack;
 
 use skep_ctl_base::{errors::Failure, session::Session};

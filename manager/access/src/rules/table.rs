@@ -98,6 +98,13 @@ rules! {
     "skep.v1.Backups" {
         CreateBackup => admin();
     }
+    "skep.v1.Certificates" {
+        ListCertificates => needs(View).filters::<skep::ListCertificatesResponse>();
+        SetAcmeAccount => admin().names::<skep::SetAcmeAccountRequest>();
+        ImportCertificate => admin().names::<skep::ImportCertificateRequest>();
+        RenewCertificate => admin().names::<skep::RenewCertificateRequest>();
+        RemoveCertificate => admin().names::<skep::RemoveCertificateRequest>();
+    }
     "skep.v1.Containers" {
         ListContainers => needs(View).filters::<skep::ListContainersResponse>();
         Exec => needs(Exec).checks_call();

@@ -1,7 +1,7 @@
 //! The labels of reverse proxies. Traefik's HTTP routers may have the host names of the policy; the
 //! rest needs `proxy-labels`.
 
-use skep_objects::quote::bare;
+use skep_objects::{quote::bare, traefik_rule::hosts};
 
 use super::{Checked, Checker, Forbidden};
 use crate::policy::{Exception, Feature};
@@ -40,9 +40,6 @@ const MIDDLEWARES: [&str; 16] = [
     "retry",
     "stripprefix",
 ];
-
-/// Brackets within brackets in a rule.
-const DEPTH_MAX: usize = 8;
 
 impl Checker<'_> {
     pub(super) fn proxy_label(&self, label: &str, value: &str) -> Checked {
@@ -90,95 +87,19 @@ impl Checker<'_> {
     }
 
     fn rule(&self, label: &str, rule: &str) -> Checked {
-        let Some(hosts) = hosts(rule, DEPTH_MAX) else {
+        let Some(hosts) = hosts(rule) else {
             return Err(Forbidden(format!(
                 "the label {} must limit each of its alternatives by Host(`NAME`)",
                 bare(label)
             )));
         };
-        hosts.into_iter().try_for_each(|host| {
-            self.needs(
-                Exception::Host(host.to_ascii_lowercase()),
-                &format!("the host name {}", bare(host)),
-            )
-        })
+        hosts.into_iter().try_for_each(|host| self.host(host))
     }
-}
 
-/// The host names of which a request must have one to match the rule; `None` if the rule does not
-/// ensure that.
-fn hosts(rule: &str, depth: usize) -> Option<Vec<&str>> {
-    let depth = depth.checked_sub(1)?;
-    let mut all = Vec::new();
-    for alternative in split(rule, "||")? {
-        all.extend(split(alternative, "&&")?.into_iter().find_map(|term| {
-            let (name, arguments) = term.trim().strip_suffix(')')?.split_once('(')?;
-            match name.trim() {
-                "" => hosts(arguments, depth),
-                "Host" => split(arguments, ",")?.into_iter().map(unquoted).collect(),
-                _ => None,
-            }
-        })?);
-    }
-    Some(all)
-}
-
-fn unquoted(argument: &str) -> Option<&str> {
-    let inner = |quote| argument.trim().strip_prefix(quote)?.strip_suffix(quote);
-    inner('`').or_else(|| inner('"')).filter(|host| !host.contains(['`', '"', '*']))
-}
-
-/// Splits outside of brackets and quotes. A rule is an expression of Go: `None` for its comments,
-/// runes and escapes, which could hide a quote.
-fn split<'r>(rule: &'r str, separator: &str) -> Option<Vec<&'r str>> {
-    let (mut parts, mut start, mut depth, mut quote) = (Vec::new(), 0, 0_usize, None);
-    for (at, c) in rule.char_indices() {
-        match (quote, c) {
-            (Some('"'), '\\') | (None, '/' | '\'') => return None,
-            (Some(open), _) => quote = Some(open).filter(|open| *open != c),
-            (None, '`' | '"') => quote = Some(c),
-            (None, '(') => depth += 1,
-            (None, ')') => depth = depth.checked_sub(1)?,
-            (None, _) if depth == 0 && at >= start && rule[at..].starts_with(separator) => {
-                parts.push(&rule[start..at]);
-                start = at + separator.len();
-            }
-            (None, _) => {}
-        }
-    }
-    parts.push(&rule[start..]);
-    (depth == 0 && quote.is_none()).then_some(parts)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_alternative_of_a_rule_needs_a_host() {
-        let hosts = |rule| hosts(rule, DEPTH_MAX);
-        assert_eq!(hosts("Host(`a`)"), Some(vec!["a"]));
-        assert_eq!(
-            hosts("PathPrefix(`/x||y`) && (Host(`a`, \"b\") || Host(`c`))"),
-            Some(vec!["a", "b", "c"])
-        );
-        assert_eq!(hosts("Host(`a`) && (Path(`/x`) || Path(`/y`))"), Some(vec!["a"]));
-        for rule in [
-            "",
-            "PathPrefix(`/`)",
-            "Host(`a`) || Path(`/`)",
-            "!Host(`a`)",
-            "!(Host(`a`))",
-            "HostRegexp(`.*`)",
-            "Host(`a`) && Path(`/x`) || Path(`/y`)",
-            "(Host(`a`)) || (Path(`/`))",
-            "Path(`/`) /* && Host(`a`) && */",
-            "Path(\"\\\" && Host(`a`) && Path(\\\"\")",
-            "Host(`a`",
-            "Host(`*`)",
-            "(((((((((Host(`a`))))))))))",
-        ] {
-            assert_eq!(hosts(rule), None, "{rule}");
-        }
+    pub(super) fn host(&self, host: &str) -> Checked {
+        self.needs(
+            Exception::Host(host.to_ascii_lowercase()),
+            &format!("the host name {}", bare(host)),
+        )
     }
 }

@@ -1,5 +1,5 @@
 //! Answers one call of a manager. It reaches only the container of the task that it names, and that
-//! container's execs, the images that may be removed, or the volume that it names.
+//! container's execs, the images that may be removed, the volume that it names, or a proxy.
 
 use std::{
     future::pending,
@@ -27,7 +27,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::{Status, transport::Channel};
 
 use super::{forward, request, sampler::ENGINE_STOPPED};
-use crate::{images::Images, local_engine::unit, socket_mounts::TASK_LABEL, volumes::Volumes};
+use crate::{
+    images::Images, local_engine::unit, proxy::Proxy, socket_mounts::TASK_LABEL, volumes::Volumes,
+};
 
 /// The engine answers from memory.
 const EVENTS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -37,6 +39,7 @@ pub struct Answerer {
     pub engine: Engine,
     pub images: Arc<Images>,
     pub volumes: Arc<Volumes>,
+    pub proxy: Arc<Proxy>,
     /// The setting of the node's owner.
     pub access: ContainerAccess,
 }
@@ -69,6 +72,11 @@ impl Answerer {
         sender: &FrameSender,
         input: FrameReceiver,
     ) -> Result<(), Status> {
+        if let Some(proxy) = command.proxy {
+            self.proxy.answer(proxy, input).await?;
+            sender.send(Kind::End(true)).await;
+            return Ok(());
+        }
         let container_id = &command.container_id;
         let call = command
             .call

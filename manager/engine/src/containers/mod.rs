@@ -30,16 +30,27 @@ use tokio::sync::watch;
 use tonic::transport::Channel;
 
 use self::answer::Answerer;
-use crate::{images::Images, local_engine::EngineConfig, volumes::Volumes};
+pub use self::request::checked_id;
+use crate::{images::Images, local_engine::EngineConfig, proxy::Proxy, volumes::Volumes};
 
 /// Links the daemon's node to its managers whenever it is in a swarm. Returns when the daemon has
 /// ended; safe to drop.
 pub async fn run(daemon: &Daemon, config: &EngineConfig) {
+    let proxy = Arc::new(Proxy::new(Engine::new(&config.socket), &daemon.config().state_dir));
+    tokio::select! {
+        () = proxy.run() => {}
+        () = follow(daemon, config, &proxy) => {}
+    }
+}
+
+async fn follow(daemon: &Daemon, config: &EngineConfig, proxy: &Arc<Proxy>) {
     let mut states = daemon.watch_state();
 
     loop {
         let serving = match &*states.borrow_and_update() {
-            State::Active(node) => serve(node, config, &daemon.config().state_dir).boxed(),
+            State::Active(node) => {
+                serve(node, config, &daemon.config().state_dir, proxy.clone()).boxed()
+            }
             _ => pending().boxed(),
         };
         tokio::select! {
@@ -55,6 +66,7 @@ fn serve(
     node: &Arc<Node>,
     config: &EngineConfig,
     state_dir: &Path,
+    proxy: Arc<Proxy>,
 ) -> impl Future<Output = ()> + use<> {
     let (engine, access) = (Engine::new(&config.socket), config.access);
     let images = Arc::new(Images::new(engine.clone(), NodeFiles::new(state_dir).task_images()));
@@ -62,6 +74,7 @@ fn serve(
         watch::channel(NodeReport { access: access.into(), ..Default::default() });
     let volumes = Arc::new(Volumes::new(engine.clone(), state_dir.to_owned(), report.clone()));
     let answerer = Answerer {
+        proxy,
         volumes: volumes.clone(),
         engine: engine.clone(),
         images: images.clone(),

@@ -34,6 +34,7 @@ pub(super) fn all(context: &ManagerContext) -> Vec<Loop> {
         Loop::spawned("autoscaler", skep_usage::autoscale::run(store(), reports.clone(), prometheus::queries(store()), clock())),
         Loop::new("image-cleanup", images::run(images::Cleaner::new(store(), group(), reports.clone(), links.clone()))),
         Loop::spawned("volumes", context.services.volumes(store()).run(rng())),
+        Loop::spawned("https", context.services.https.clone().run()),
         Loop::new("obsolete-records", skep_orchestrator::remove_obsolete_records(store())),
         Loop::new("scheduler", skep_scheduler::run(store(), clock())),
         Loop::new("constraint-enforcer", skep_scheduler::enforcer::run(store())),

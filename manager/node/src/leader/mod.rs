@@ -77,6 +77,8 @@ pub struct LeaderServices {
     pub reports: Reports,
     /// The links that bring those reports. They also work on every manager.
     pub links: Links,
+    /// The certificates of services, and their proxies.
+    pub https: skep_https::Https,
 }
 
 /// Runs the control loops. Returns only if one of them does, which is a bug, with its name.
@@ -120,8 +122,10 @@ impl LeaderServices {
             random.clone(),
         );
         let reports = Reports::default();
+        let links = Links::new(reports.clone(), stop.clone());
         LeaderServices {
-            links: Links::new(reports.clone(), stop.clone()),
+            https: skep_https::Https::new(store.clone(), clock.clone(), Arc::new(links.clone())),
+            links,
             reports,
             dispatcher,
             logs: LogBroker::new(store.clone(), clock.clone()),

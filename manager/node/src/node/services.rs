@@ -12,15 +12,15 @@ use skep_control::{attachments::AttachmentService, control::ControlService, watc
 use skep_proto::{
     skep::{
         audit_server::AuditServer, authentication_server::AuthenticationServer,
-        backups_server::BackupsServer, containers_server::ContainersServer,
-        deployments_server::DeploymentsServer, diagnosis_server::DiagnosisServer,
-        former_members_server::FormerMembersServer, images_server::ImagesServer,
-        lists_server::ListsServer, local_volumes_server::LocalVolumesServer,
-        moves_server::MovesServer, networks_server::NetworksServer,
-        node_links_server::NodeLinksServer, pairing_server::PairingServer,
-        raft_admin_server::RaftAdminServer, scheduling_server::SchedulingServer,
-        sessions_server::SessionsServer, stats_server::StatsServer,
-        summaries_server::SummariesServer, users_server::UsersServer,
+        backups_server::BackupsServer, certificates_server::CertificatesServer,
+        containers_server::ContainersServer, deployments_server::DeploymentsServer,
+        diagnosis_server::DiagnosisServer, former_members_server::FormerMembersServer,
+        images_server::ImagesServer, lists_server::ListsServer,
+        local_volumes_server::LocalVolumesServer, moves_server::MovesServer,
+        networks_server::NetworksServer, node_links_server::NodeLinksServer,
+        pairing_server::PairingServer, raft_admin_server::RaftAdminServer,
+        scheduling_server::SchedulingServer, sessions_server::SessionsServer,
+        stats_server::StatsServer, summaries_server::SummariesServer, users_server::UsersServer,
         workloads_server::WorkloadsServer,
     },
     swarmkit::{
@@ -30,8 +30,8 @@ use skep_proto::{
     },
 };
 use skep_services::{
-    containers::ContainersService, deployments::DeploymentsService, images::Cleaner,
-    moves::MovesService, networks::NetworksService, pairing::PairingService,
+    containers::ContainersService, deployments::DeploymentsService, https::CertificatesService,
+    images::Cleaner, moves::MovesService, networks::NetworksService, pairing::PairingService,
     scheduling::SchedulingService, usage::StatsService, volumes::VolumesService,
     workloads::WorkloadsService,
 };
@@ -79,11 +79,14 @@ impl ManagerServices<'_> {
         let images = Cleaner::new(store(), group(), leader.reports.clone(), leader.links.clone());
         let volumes = VolumesService::new(leader.volumes(store()), group(), random.rng());
         let networks = NetworksService::new(store(), group(), leader.allocator.clone());
+        let scheduling =
+            SchedulingService::new(store(), group(), clock()).with_https(leader.https.clone());
         Offered { listener, routes: Routes::default() }
             .with(AuditServer::new(AuditService(self.access.clone())))
             .with(AuthenticationServer::new(users.clone()))
             .with(BackupsServer::from_arc(self.backups.clone()))
             .with(CaServer::new(leader.authority.ca_service()))
+            .with(CertificatesServer::new(CertificatesService::new(leader.https.clone(), group())))
             .with(ContainersServer::new(containers))
             .with(ControlServer::new(control(self.context)))
             .with(DeploymentsServer::new(DeploymentsService::new(leader.deployer.clone(), group())))
@@ -106,7 +109,7 @@ impl ManagerServices<'_> {
             .with(self.raft.raft_membership())
             .with(self.raft.raft_stream())
             .with(ResourceAllocatorServer::new(AttachmentService::new(store(), random.rng())))
-            .with(SchedulingServer::new(SchedulingService::new(store(), group(), clock())))
+            .with(SchedulingServer::new(scheduling))
             .with(SessionsServer::new(leader.dispatcher.clone()))
             .with(StatsServer::new(stats))
             .with(SummariesServer::new(WatchService::new(store())))

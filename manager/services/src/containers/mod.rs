@@ -11,9 +11,9 @@
 //! sends a command over the link, and the node opens a stream for its frames. `skep-engine` has
 //! that side. Neither the leader nor another manager takes part.
 
+mod data_calls;
 mod image_calls;
 mod links;
 mod service;
-mod volume_calls;
 
 pub use self::{links::Links, service::ContainersService};

@@ -36,12 +36,19 @@ const TASKS_PLANNED_MAX: u64 = 200_000;
 pub struct SchedulingService {
     queries: QueryPool,
     clock: Clock,
+    https: Option<skep_https::Https>,
 }
 
 impl SchedulingService {
     /// Over the store and the raft group.
     pub fn new(store: Store, group: Arc<dyn RaftGroup>, clock: Clock) -> SchedulingService {
-        SchedulingService { queries: QueryPool::new(store, group, QUERIES_MAX), clock }
+        SchedulingService { queries: QueryPool::new(store, group, QUERIES_MAX), clock, https: None }
+    }
+
+    /// Lets explanations also check the host names of a service.
+    #[must_use]
+    pub fn with_https(self, https: skep_https::Https) -> SchedulingService {
+        SchedulingService { https: Some(https), ..self }
     }
 }
 
@@ -52,10 +59,15 @@ impl Scheduling for SchedulingService {
         request: Request<ExplainRequest>,
     ) -> Result<Response<ExplainResponse>, Status> {
         let (request, clock) = (request.into_inner(), self.clock.clone());
+        let notes = match (&self.https, &request.subject) {
+            (Some(https), Some(explain_request::Subject::ServiceId(id))) => https.explain(id).await,
+            _ => Vec::new(),
+        };
         self.queries
             .run(move |view| {
-                let subject = subject(&view, &request)?;
-                Ok(explain(&view, &subject, clock.now()))
+                let mut explanation = explain(&view, &subject(&view, &request)?, clock.now());
+                explanation.notes.extend(notes);
+                Ok(explanation)
             })
             .await
     }

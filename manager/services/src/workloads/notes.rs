@@ -82,6 +82,8 @@ pub fn of_service(tables: &Tables, service: &Service, now: SystemTime) -> Vec<St
 /// Notes on a service as it would be stored, which replaces `replaced` tasks.
 pub fn of_plan(tables: &Tables, service: &Service, replaced: u64, now: SystemTime) -> Vec<String> {
     let mut notes = of_spec(tables, service, now);
+    notes
+        .extend(service.spec.as_ref().and_then(|spec| skep_https::listing::warnings(tables, spec)));
     let policy = ServiceSettings::of_service(service).canary_policy().ok().flatten();
     if let (Some(policy), Some(_), 1..) = (policy, step_message(service), replaced) {
         let steps = counted(policy.steps() as usize, "canary step");

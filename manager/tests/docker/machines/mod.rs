@@ -8,6 +8,7 @@ mod copies;
 mod curl;
 mod debugging;
 mod draining;
+mod https;
 mod images;
 mod machine;
 mod new_swarm;

@@ -1,32 +1,30 @@
-//! Runs the commands of the tutorial on three machines. Traefik is the real program; busybox stands
-//! in for the web server and the database, because tests pull no images.
+//! Runs the commands of the tutorial on three machines. Traefik is the real program, and Pebble
+//! the CA. Busybox stands in for the web server and the database, because tests pull no images.
 
 use skep_testkit::examples::{examples_marked, files, lines_match};
 
 use super::{
+    https::lab::{Lab, TRAEFIK},
     machine::{IMAGE, Machine, eventually},
-    shop,
 };
+use crate::docker::support::Load;
 
 const PAGE: &str = include_str!("../../../../docs/start/tutorial.md");
 const WEB_IMAGE: &str = "127.0.0.1:1/whoami";
 /// A reader repeats the commands with these words until the swarm has settled.
 const READS: [&str; 3] = ["curl ", " ls", " ps"];
 
-fn adapted(machines: &[Machine]) -> String {
+fn adapted(lab: &Lab) -> String {
     let run =
         |script: &str| format!("\n    stop_signal: SIGKILL\n    command: [sh, -c, '{script}']");
     let serve = run("echo Hostname: $$HOSTNAME > index.html; httpd -f");
     let mut page = PAGE
-        .replace(
-            "traefik:v3.5",
-            &format!("{IMAGE}\n    entrypoint: [/traefik, --global.checknewversion=false]"),
-        )
-        .replace("volumes: [/var/run", "volumes: [/var/lib/traefik:/traefik:ro, /var/run")
+        .replace("--email you@example.org", &format!("--image {TRAEFIK} {}", lab.account()))
+        .replace("curl -s", "curl --cacert root.pem -s")
         .replace("postgres:17", &format!("{IMAGE}{}", run("sleep 9999")))
         .replace("${VERSION:?}", &format!("${{VERSION:?}}{serve}"))
         .replace("traefik/whoami", WEB_IMAGE);
-    for (number, machine) in (1..).zip(machines) {
+    for (number, machine) in (1..).zip(&lab.machines) {
         page = page
             .replace(&format!("192.0.2.{number}"), &machine.host().addr().to_string())
             .replace(&format!("node-{number}"), machine.host().name());
@@ -77,10 +75,9 @@ impl Reader {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_tutorial_works() {
-    let Some(machines) = Machine::start(3).await.and_then(shop::install) else { return };
-    let page = adapted(&machines);
-    for machine in &machines {
-        machine.start_skepd(&[]);
+    let Some(lab) = Lab::start(Load::Works, 3).await else { return };
+    let (page, machines) = (adapted(&lab), &lab.machines);
+    for machine in machines {
         machine
             .sh(&format!("for tag in v1.10 v1.11; do docker tag {IMAGE} {WEB_IMAGE}:$tag; done"));
         for (name, content) in files(&page) {

@@ -55,7 +55,12 @@ impl<'s> ServiceSettings<'s> {
 
     /// How long a task is shown as leaving before a planned stop; `None` if it stops at once.
     pub fn leaving_time(&self) -> Result<Option<Duration>, InvalidLabel> {
-        let delay = self.drain_delay.checked()?.filter(|delay| !delay.is_zero());
+        let delay = if self.https.is_set() && crate::https::is_routed(self.spec) {
+            Some(self.drain_delay.or_default()?)
+        } else {
+            self.drain_delay.checked()?
+        };
+        let delay = delay.filter(|delay| !delay.is_zero());
         if delay.is_some() && is_job_spec(self.spec) {
             return Err(self.drain_delay.invalid("it does not apply to jobs; remove it"));
         }
@@ -78,6 +83,13 @@ impl<'s> ServiceSettings<'s> {
             return Ok(Some(limit));
         };
         Err(self.stop_volume_users.invalid(why))
+    }
+
+    fn check_https(&self) -> Result<(), InvalidLabel> {
+        if self.https.checked()?.is_some() && is_job_spec(self.spec) {
+            return Err(self.https.invalid("it does not apply to jobs; remove it"));
+        }
+        Ok(())
     }
 
     fn check_backup(&self) -> Result<(), InvalidLabel> {

@@ -64,6 +64,8 @@ pub enum Since {
     Workloads,
     /// `skep.v1.LocalVolumes`.
     Volumes,
+    /// `skep.v1.Certificates`.
+    Certificates,
 }
 
 impl Setting {

@@ -18,7 +18,9 @@ use super::{
     parse,
     row::settings,
 };
-use crate::{cron::is_scheduled, labels::InvalidLabel, service::is_job, sticky::is_sticky_in};
+use crate::{
+    cron::is_scheduled, https, labels::InvalidLabel, service::is_job, sticky::is_sticky_in,
+};
 
 settings! {
     API_ROLE = "skep.api-role", api_role: () = parse::api_role {
@@ -28,6 +30,14 @@ settings! {
             rights",
     }
 
+    HTTPS = "skep.https", https: Vec<https::Site> = https::parse_sites {
+        help: "Serve these host names over HTTPS, each from this port of the containers",
+        form: Named("NAME[:PORT],…"),
+        option: option("https", "HTTPS"),
+        since: Since::Certificates,
+        validate: Some(|settings| settings.check_https()),
+        without_skep: "get no renewed certificates, and lose their route when a task is replaced",
+    }
     STICKY = "skep.sticky", sticky: bool = parse::boolean {
         help: "Keep each slot on the node that has its data",
         form: Switch,
@@ -67,6 +77,8 @@ settings! {
     DRAIN_DELAY = "skep.drain-delay", drain_delay: Duration = parse::drain_delay {
         help: "Time for which proxies see a task as stopped before a planned stop",
         form: Named("DURATION"),
+        default: "5s",
+        default_when: "with skep.https",
         option: option("drain-delay", "Updates"),
         validate: Some(|settings| settings.leaving_time().map(drop)),
         without_skep: "have no drain delay",

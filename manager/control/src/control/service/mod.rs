@@ -2,6 +2,7 @@
 //! before.
 
 mod defaults;
+mod host_names;
 mod jobs;
 mod nameservers;
 mod ports;
@@ -149,8 +150,10 @@ fn fits(tables: &Tables, spec: &ServiceSpec, id: &str) -> Result<(), ControlErro
 }
 
 /// The objects that the spec refers to exist, and so does the ingress network if it needs one.
+/// No other stack has its host names.
 pub fn has_what_it_needs(tables: &Tables, spec: &ServiceSpec) -> Result<(), ControlError> {
     references::exist(tables, spec)?;
+    host_names::free(tables, spec)?;
     if spec_needs_ingress(spec) && ingress(tables).is_none() {
         return Err(ControlError::Precondition(
             "service needs ingress network, but no ingress network is present".into(),

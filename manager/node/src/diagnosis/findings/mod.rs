@@ -8,6 +8,7 @@ mod certificates;
 mod clocks;
 mod connections;
 mod failures;
+mod https;
 mod machines;
 mod managers;
 mod networks;
@@ -78,6 +79,7 @@ const CHECKS: &[Check] = &[
     workloads::autoscaling,
     workloads::specs,
     volumes::volumes,
+    https::host_names,
     socket_mounts::sockets,
     access::admin_sockets,
     access::withdrawn_exceptions,

@@ -1,0 +1,74 @@
+//! `skep certificate`.
+
+mod account;
+mod acme_json;
+mod import;
+mod remove;
+mod renew;
+pub(crate) mod report;
+mod show;
+
+use std::{convert::Infallible, time::Duration};
+
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+    session::Session,
+};
+use skep_proto::skep::{ListCertificatesRequest, ListCertificatesResponse};
+
+pub(crate) use self::account::AccountOptions;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    #[command(name = "ls", visible_alias = "list")]
+    List(show::List),
+    Inspect(show::Inspect),
+    Renew(renew::Renew),
+    Import(import::Import),
+    #[command(name = "rm", visible_alias = "remove")]
+    Remove(remove::Remove),
+    Account(account::Account),
+}
+
+/// Runs a command of this group.
+pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
+    match command {
+        Command::List(list) => list.run(session).await,
+        Command::Inspect(inspect) => inspect.run(session).await,
+        Command::Renew(renew) => renew.run(session).await,
+        Command::Import(import) => import.run(session).await,
+        Command::Remove(remove) => remove.run(session).await,
+        Command::Account(account) => account.run(session).await,
+    }
+}
+
+pub(crate) async fn list(
+    connection: &Connection,
+    request: ListCertificatesRequest,
+) -> Result<ListCertificatesResponse, Failure> {
+    let reply = connection.certificates().list_certificates(connection.request(request)).await;
+    Ok(reply.map_err(Failure::call("list certificates"))?.into_inner())
+}
+
+fn named(names: &[String]) -> ListCertificatesRequest {
+    ListCertificatesRequest { names: names.to_vec(), ..Default::default() }
+}
+
+fn name_argument(text: &str) -> Result<String, Infallible> {
+    Ok(text.trim().trim_end_matches('.').to_ascii_lowercase())
+}
+
+fn warn(texts: &[String]) {
+    texts.iter().for_each(|text| eprintln!("Warning: {}", one_line(text)));
+}
+
+fn outcome(mut failures: Vec<Failure>) -> Result<(), Failure> {
+    if failures.len() > 1 {
+        Err(Failure::Several(failures))
+    } else {
+        failures.pop().map_or(Ok(()), Err)
+    }
+}

@@ -1,0 +1,71 @@
+//! After a service or stack has converged, says whether its host names are served. DNS may be set
+//! up later, so a problem is only a warning.
+
+use std::time::Duration;
+
+use skep_ctl_base::{connect::Connection, console::interrupted};
+use skep_ctl_operations::wait::WaitOptions;
+use skep_objects::labels;
+use skep_proto::{
+    skep::{CertificateSummary, ListCertificatesRequest, certificate_summary::Status},
+    swarmkit::Service,
+};
+use tokio::time::{sleep, timeout};
+
+use super::{POLL_INTERVAL, list, warn};
+
+/// Let's Encrypt needs about 10 s.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(45);
+
+pub async fn of_service(connection: &Connection, service: &Service, wait: &WaitOptions) {
+    if labels::has(service, labels::HTTPS) {
+        print(
+            connection,
+            ListCertificatesRequest { service_id: service.id.clone(), ..Default::default() },
+            wait,
+        )
+        .await;
+    }
+}
+
+pub async fn of_stack(connection: &Connection, stack: &str, wait: &WaitOptions) {
+    print(
+        connection,
+        ListCertificatesRequest { stack: stack.to_owned(), ..Default::default() },
+        wait,
+    )
+    .await;
+}
+
+async fn print(connection: &Connection, mut request: ListCertificatesRequest, wait: &WaitOptions) {
+    if !wait.is_detached() {
+        tokio::select! {
+            _ = timeout(ORDER_TIMEOUT, first_orders(connection, &request)) => {}
+            () = interrupted() => return,
+        }
+        request.checks_ports = true;
+    }
+    // An older leader has no certificates.
+    let reply = list(connection, request).await.unwrap_or_default();
+    for summary in &reply.certificates {
+        if !summary.problem_text().is_empty() {
+            warn(&[summary.sentence()]);
+        } else if !wait.is_quiet() && !wait.is_detached() {
+            eprintln!("https: {}", summary.sentence());
+        }
+    }
+    if !reply.certificates.is_empty() {
+        warn(&reply.warnings);
+    }
+}
+
+async fn first_orders(connection: &Connection, request: &ListCertificatesRequest) {
+    let is_open =
+        |own: &CertificateSummary| own.status() == Status::Pending && own.problems.is_empty();
+    while list(connection, request.clone())
+        .await
+        .is_ok_and(|reply| reply.certificates.iter().any(is_open))
+    {
+        sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,40 @@
+//! Opens sockets within a container's network namespace.
+
+use std::{fs::File, os::fd::AsFd as _};
+
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use serde_json::Value;
+use tokio::sync::oneshot;
+use tonic::Status;
+
+use crate::socket_mounts::{Obstacle, Process, cannot};
+
+/// Runs `work` on a thread in the namespace. `container` is the engine's description.
+pub async fn run<T: Send + 'static>(
+    container: &Value,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
+    let pid = container["State"]["Pid"]
+        .as_u64()
+        .and_then(|pid| u32::try_from(pid).ok())
+        .filter(|pid| *pid != 0);
+    let pid = pid.ok_or_else(|| Status::not_found("the task's container has stopped"))?;
+    let id = container["Id"].as_str().unwrap_or_default().to_owned();
+    let (sender, result) = oneshot::channel();
+    // The thread stays in the namespace, so it must not be one of a pool.
+    std::thread::Builder::new().name("net-namespace".into()).spawn(move || {
+        let _ = sender.send(enter(&id, pid).map(|()| work()));
+    })?;
+    let result =
+        result.await.map_err(|_| Status::internal("the thread that connects has ended"))?;
+    result.map_err(|obstacle| {
+        Status::failed_precondition(format!("cannot connect within the container: {obstacle}"))
+    })
+}
+
+fn enter(container_id: &str, pid: u32) -> Result<(), Obstacle> {
+    let failed = cannot("enter its network namespace");
+    let namespace: File = Process::of(container_id, pid)?.open("ns/net").map_err(&failed)?;
+    move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))
+        .map_err(|error| failed(error.into()))
+}

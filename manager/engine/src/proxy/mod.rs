@@ -1,0 +1,174 @@
+//! The side of a node that runs a proxy. It touches only containers that mount the proxy's folder.
+
+mod challenges;
+mod file;
+
+use std::{
+    collections::BTreeMap,
+    net::{SocketAddr, TcpListener, TcpStream},
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
+
+use serde_json::Value;
+use skep_client::containers::FrameReceiver;
+use skep_docker::server::engine::{Engine, get};
+use skep_objects::https::{CHALLENGE_ADDRESS, PROXY_FOLDER};
+use skep_proto::skep::ProxyCommand;
+use tokio::{sync::Mutex, task::spawn_blocking, time::sleep};
+use tokio_util::task::AbortOnDropHandle;
+use tonic::Status;
+use tracing::warn;
+
+use self::{challenges::Challenges, file::ProxyFile};
+use crate::{containers::checked_id, local_engine::unit, net_namespace};
+
+/// The most certificates that a swarm can have, with large keys.
+const FILE_BYTES_MAX: usize = 64 << 20;
+/// Tasks are on the local network.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The leader repeats its command every few seconds while the node has a proxy.
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
+
+pub struct Proxy {
+    engine: Engine,
+    file: Arc<ProxyFile>,
+    challenges: Challenges,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// By the ID of the container.
+    listeners: BTreeMap<String, AbortOnDropHandle<()>>,
+    has_recent_command: bool,
+}
+
+impl Proxy {
+    pub fn new(engine: Engine, state_dir: &Path) -> Proxy {
+        Proxy {
+            engine,
+            file: Arc::new(ProxyFile::new(state_dir)),
+            challenges: Challenges::default(),
+            state: Mutex::default(),
+        }
+    }
+
+    /// Creates the folder, and removes the keys when no proxy needs them. Never returns.
+    pub async fn run(&self) {
+        if let Err(status) = self.with_file(ProxyFile::create_folder).await {
+            warn!(error = status.message(), "no proxy can run on this node");
+        }
+        loop {
+            sleep(IDLE_INTERVAL).await;
+            let mut state = self.state.lock().await;
+            if !std::mem::take(&mut state.has_recent_command)
+                && self.file.exists()
+                && self.is_unused().await
+            {
+                state.listeners.clear();
+                if let Err(status) = self.with_file(ProxyFile::remove).await {
+                    warn!(
+                        failing = "removal of the proxy's keys",
+                        error = status.message(),
+                        "cannot remove a file"
+                    );
+                }
+            }
+        }
+    }
+
+    pub async fn answer(
+        &self,
+        command: ProxyCommand,
+        mut input: FrameReceiver,
+    ) -> Result<(), Status> {
+        let ProxyCommand { file_digest, container_ids, challenges, probe_address } = command;
+        if let (Ok(addr), Some(id)) = (probe_address.parse(), container_ids.first()) {
+            return self.probe(id, addr).await;
+        }
+        let mut content = zeroize::Zeroizing::new(Vec::new());
+        while let Some(data) = input.data().await? {
+            content.extend_from_slice(&data);
+            if content.len() > FILE_BYTES_MAX {
+                return Err(Status::resource_exhausted("the proxy's file is too large"));
+            }
+        }
+        let mut state = self.state.lock().await;
+        state.has_recent_command = true;
+        self.challenges.add(challenges);
+        if !self.with_file(move |file| file.update(&file_digest, &content)).await? {
+            return Err(Status::not_found("the node has another file"));
+        }
+        state.listeners.retain(|id, _| container_ids.contains(id));
+        for id in container_ids {
+            if !state.listeners.contains_key(&id) {
+                state.listeners.insert(id.clone(), self.listen(&id).await?);
+            }
+        }
+        Ok(())
+    }
+
+    /// A port of the host could be closed to containers by its firewall, so the daemon listens on
+    /// the container's own loopback address.
+    async fn listen(&self, id: &str) -> Result<AbortOnDropHandle<()>, Status> {
+        let bound =
+            net_namespace::run(&self.container(id).await?, || TcpListener::bind(CHALLENGE_ADDRESS))
+                .await?;
+        let listener = bound.map_err(|error| {
+            Status::failed_precondition(format!(
+                "cannot listen on {CHALLENGE_ADDRESS} in its container: {error}"
+            ))
+        })?;
+        listener.set_nonblocking(true)?;
+        Ok(AbortOnDropHandle::new(tokio::spawn(
+            self.challenges.clone().serve(listener.try_into()?),
+        )))
+    }
+
+    async fn probe(&self, id: &str, addr: SocketAddr) -> Result<(), Status> {
+        let connected = net_namespace::run(&self.container(id).await?, move || {
+            TcpStream::connect_timeout(&addr, PROBE_TIMEOUT)
+        })
+        .await?;
+        connected.map(drop).map_err(|error| Status::aborted(error.kind().to_string()))
+    }
+
+    async fn container(&self, id: &str) -> Result<Value, Status> {
+        let container = self.ask(&format!("/containers/{}/json", checked_id(id)?)).await?;
+        if !is_proxy(&container) {
+            return Err(Status::permission_denied("the container is not a proxy"));
+        }
+        Ok(container)
+    }
+
+    async fn is_unused(&self) -> bool {
+        matches!(self.ask("/containers/json").await, Ok(Value::Array(running)) if !running.iter().any(is_proxy))
+    }
+
+    async fn ask(&self, path: &str) -> Result<Value, Status> {
+        // A request would start an engine that the operator has stopped.
+        if unit::is_stopped(self.engine.socket()).await {
+            return Err(Status::unavailable("the Docker Engine is stopped"));
+        }
+        self.engine.ask(get(path)).await.map_err(|error| Status::unavailable(error.to_string()))
+    }
+
+    async fn with_file<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&ProxyFile) -> std::io::Result<T> + Send + 'static,
+    ) -> Result<T, Status> {
+        let file = self.file.clone();
+        let result =
+            spawn_blocking(move || work(&file)).await.unwrap_or_else(|error| Err(error.into()));
+        result.map_err(|error| {
+            Status::internal(format!("cannot write to {}: {error}", self.file.folder().display()))
+        })
+    }
+}
+
+fn is_proxy(container: &Value) -> bool {
+    let mut mounts = container["Mounts"].as_array().into_iter().flatten();
+    mounts.any(|mount| mount["Source"].as_str().map(Path::new) == Some(Path::new(PROXY_FOLDER)))
+}

@@ -1,0 +1,54 @@
+//! Creates or changes the swarm's account. The CA is asked at once, so a mistake fails the command.
+
+use instant_acme::{ExternalAccountKey, LetsEncrypt};
+use skep_proto::skep::{AcmeAccount, CertificateChange, SetAcmeAccountRequest};
+use skep_resources::{RecordError, https, repair};
+
+use crate::{
+    Https, acme,
+    error::{Result, invalid},
+};
+
+impl Https {
+    pub async fn set_account(&self, request: SetAcmeAccountRequest) -> Result<CertificateChange> {
+        // A damaged account is replaced: its certificates stay valid without it.
+        let old = https::account(&self.store.view()).ok().flatten().unwrap_or_default();
+        let mut account = changed(&old, &request)?;
+        let binding = Some(request.binding_id)
+            .filter(|id| !id.is_empty())
+            .map(|id| ExternalAccountKey::new(id, &request.binding_key));
+        acme::register(&mut account, binding).await?;
+        self.store
+            .update(|tx| -> Result<()> {
+                Ok(repair(tx, &account)?.apply(tx).map_err(RecordError::from)?)
+            })
+            .await?;
+        let warning = (!old.url.is_empty() && old.directory != account.directory).then(|| {
+            "the certificates of the previous CA stay until they are due; to replace them now, run \
+ 'skep certificate renew --all'"
+                .to_owned()
+        });
+        Ok(CertificateChange { names: Vec::new(), warnings: Vec::from_iter(warning) })
+    }
+}
+
+fn changed(old: &AcmeAccount, request: &SetAcmeAccountRequest) -> Result<AcmeAccount> {
+    let directory = match request.directory.as_deref().unwrap_or(&old.directory) {
+        "" | "letsencrypt" => LetsEncrypt::Production.url(),
+        "letsencrypt-staging" => LetsEncrypt::Staging.url(),
+        url => url,
+    };
+    // Only the address carries over to another CA.
+    let kept = if directory == old.directory { old.clone() } else { AcmeAccount::default() };
+    let email = request.email.as_deref().unwrap_or(&old.email).trim();
+    if !email.contains('@') || email.contains([' ', ',', '<']) {
+        return Err(invalid("the CA needs one email address; give it with --email"));
+    }
+    Ok(AcmeAccount {
+        directory: directory.to_owned(),
+        email: email.to_owned(),
+        roots: request.roots.clone().unwrap_or(kept.roots),
+        profile: request.profile.clone().unwrap_or(kept.profile),
+        ..kept
+    })
+}

@@ -1,0 +1,205 @@
+//! The leader's loop that keeps the file of each proxy current. A slow node delays no other.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use aws_lc_rs::digest::{SHA256, digest};
+use bytes::Bytes;
+use skep_objects::{
+    containers::{container_id, is_running, reporter},
+    names::hostname,
+};
+use skep_proto::{skep::ProxyCommand, swarmkit::Node};
+use skep_resources::ReadError;
+use skep_store::{Kind, Selector, Tables};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
+use tokio_util::task::AbortOnDropHandle;
+use tonic::{Code, Status};
+use tracing::warn;
+
+use crate::{
+    Https, changes,
+    proxies::{Challenges, Delivered, Proxies},
+    sites::Sites,
+    traefik,
+};
+
+/// A daemon that has restarted answers challenges again within this time.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// Enough for the largest file on a slow line.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Certificates expire without a change in the store.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// What the nodes should have.
+#[derive(Default)]
+struct Plan {
+    file: Bytes,
+    digest: Bytes,
+    /// Why the nodes keep the file that they have.
+    obstacle: Option<ReadError>,
+    /// By the ID of the daemon.
+    nodes: BTreeMap<String, ProxyNode>,
+    /// The services whose tasks it was made from.
+    service_ids: BTreeSet<String>,
+}
+
+#[derive(Default)]
+struct ProxyNode {
+    hostname: String,
+    container_ids: Vec<String>,
+}
+
+pub async fn run(https: &Https) {
+    let (plans, mut senders) = (watch::Sender::<Arc<Plan>>::default(), BTreeMap::new());
+    https.proxies.delivered.send_replace(BTreeMap::new());
+    loop {
+        if senders.is_empty() {
+            wait_for_proxy(https).await;
+        }
+        let (view, watcher) = https.store.watch(Selector::kinds(&[
+            Kind::Service,
+            Kind::Task,
+            Kind::Node,
+            Kind::Resource,
+        ]));
+        let (began, now) = (Instant::now(), https.now());
+        let plan =
+            Arc::new(skep_host::spawn_blocking(move || plan(&view, now)).await.unwrap_or_default());
+        plans.send_replace(plan.clone());
+        senders.retain(|id, _| plan.nodes.contains_key(id));
+        https.proxies.delivered.send_modify(|all| {
+            all.retain(|id, _| plan.nodes.contains_key(id));
+            for (id, node) in &plan.nodes {
+                all.entry(id.clone()).or_default().runs_proxy = !node.container_ids.is_empty();
+            }
+        });
+        for id in plan.nodes.keys() {
+            senders.entry(id.clone()).or_insert_with(|| {
+                AbortOnDropHandle::new(tokio::spawn(keep_current(
+                    https.proxies.clone(),
+                    id.clone(),
+                    plans.subscribe(),
+                )))
+            });
+        }
+        changes::pause(began).await;
+        let _ = timeout(EXPIRY_INTERVAL, changes::next(watcher, &plan.service_ids)).await;
+    }
+}
+
+/// A swarm without a proxy does not pay for a watch of its tasks.
+async fn wait_for_proxy(https: &Https) {
+    loop {
+        let ((view, watcher), began) =
+            (https.store.watch(Selector::kinds(&[Kind::Service])), Instant::now());
+        if !Sites::of(&view).proxies.is_empty() {
+            return;
+        }
+        drop(view);
+        changes::pause(began).await;
+        changes::next(watcher, &BTreeSet::new()).await;
+    }
+}
+
+fn plan(tables: &Tables, now: i64) -> Plan {
+    let sites = Sites::of(tables);
+    let mut nodes = BTreeMap::<String, ProxyNode>::new();
+    for task in sites.proxy_tasks() {
+        let Some(node) = tables.get_text::<Node>(&task.node_id) else { continue };
+        let entry = nodes.entry(reporter(node).to_owned()).or_default();
+        entry.hostname = hostname(node).to_owned();
+        entry
+            .container_ids
+            .extend(container_id(task).filter(|_| is_running(task)).map(str::to_owned));
+    }
+    let file = traefik::file(&sites, now);
+    Plan {
+        digest: digest(&SHA256, &file).as_ref().to_vec().into(),
+        file: file.into(),
+        // The file would lack a certificate that the proxies are serving.
+        obstacle: sites.unreadable.first().cloned(),
+        nodes,
+        service_ids: sites
+            .proxies
+            .iter()
+            .chain(sites.owners.values())
+            .map(|service| service.id.clone())
+            .collect(),
+    }
+}
+
+async fn keep_current(proxies: Arc<Proxies>, id: String, mut plans: watch::Receiver<Arc<Plan>>) {
+    let (mut open, mut quiet_since) = (proxies.challenges.subscribe(), Instant::now());
+    loop {
+        let (plan, challenges) =
+            (plans.borrow_and_update().clone(), open.borrow_and_update().clone());
+        let Some(node) = plan.nodes.get(&id) else { return };
+        let sent =
+            timeout(CALL_TIMEOUT, send(&proxies, &id, &plan, node, challenges.clone())).await;
+        let error = sent.unwrap_or_else(|_| Err(Status::unavailable("timeout"))).err();
+        let problem = error.map(|status| {
+            format!(
+                "the proxy on {} gets no new routes and certificates: {}",
+                node.hostname,
+                status.message()
+            )
+        });
+        if problem.is_none() {
+            quiet_since = Instant::now();
+        } else if quiet_since.elapsed() >= LOG_INTERVAL {
+            warn!(
+                failing = "updates of proxies",
+                subject = node.hostname,
+                problem,
+                "cannot update a proxy"
+            );
+            quiet_since = Instant::now();
+        }
+        let delay = if problem.is_some() { RETRY_DELAY } else { REPEAT_INTERVAL };
+        let runs_proxy = !node.container_ids.is_empty();
+        let challenges =
+            if runs_proxy && problem.is_none() { challenges } else { Challenges::new() };
+        let outcome = Delivered { runs_proxy, challenges, problem };
+        proxies.delivered.send_if_modified(|all| {
+            all.get_mut(&id).is_some_and(|last| std::mem::replace(last, outcome) != *last)
+        });
+        tokio::select! {
+            Ok(()) = plans.changed() => {}
+            Ok(()) = open.changed() => {}
+            () = sleep(delay) => {}
+        }
+    }
+}
+
+async fn send(
+    proxies: &Proxies,
+    id: &str,
+    plan: &Plan,
+    node: &ProxyNode,
+    challenges: Challenges,
+) -> Result<(), Status> {
+    if let Some(error) = &plan.obstacle {
+        return Err(Status::failed_precondition(error.to_string()));
+    }
+    let command = ProxyCommand {
+        file_digest: plan.digest.clone(),
+        container_ids: node.container_ids.clone(),
+        challenges,
+        probe_address: String::new(),
+    };
+    match proxies.nodes.proxy(id, command.clone(), Bytes::new()).await {
+        Err(status) if status.code() == Code::NotFound => {
+            proxies.nodes.proxy(id, command, plan.file.clone()).await
+        }
+        outcome => outcome,
+    }
+}

@@ -1,0 +1,77 @@
+//! HTTPS for services: the leader orders certificates, the store keeps them, and stock Traefik
+//! serves them from a file that the daemon of its node writes.
+//!
+//! Pure code: `sites` finds the names and proxies, `schedule` decides what is due, `routes` and
+//! `traefik` make the file, [`listing`] explains each name, and [`requests`] has the operator's
+//! transactions. The leader runs two loops: `renewals` with its `order`s, and `delivery`. Only
+//! `acme` reaches outside the swarm.
+
+#![forbid(unsafe_code)]
+
+mod account;
+mod acme;
+mod authority;
+mod changes;
+mod delivery;
+mod error;
+pub mod listing;
+mod order;
+mod pem;
+mod proxies;
+mod renewals;
+pub mod requests;
+mod routes;
+mod schedule;
+mod sites;
+#[cfg(test)]
+mod tests;
+mod traefik;
+
+use std::{
+    sync::Arc,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use skep_ca::Clock;
+use skep_store::Store;
+
+pub use self::{error::HttpsError, proxies::Nodes};
+
+/// The parts that the loops and the service share. Cheap to clone.
+#[derive(Clone)]
+pub struct Https {
+    pub store: Store,
+    clock: Clock,
+    proxies: Arc<proxies::Proxies>,
+    authority: Arc<dyn authority::Authority>,
+}
+
+impl Https {
+    pub fn new(store: Store, clock: Clock, nodes: Arc<dyn Nodes>) -> Https {
+        Https {
+            store,
+            clock,
+            proxies: Arc::new(proxies::Proxies::new(nodes)),
+            authority: Arc::new(acme::Acme::default()),
+        }
+    }
+
+    /// Runs the leader's loops. Never returns; safe to drop: the next leader continues from the store.
+    pub async fn run(self) {
+        tokio::join!(renewals::run(&self), delivery::run(&self));
+    }
+
+    /// The time in seconds since 1970.
+    pub fn now(&self) -> i64 {
+        seconds(self.clock.now())
+    }
+}
+
+/// A time in seconds since 1970.
+pub fn seconds(time: SystemTime) -> i64 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().try_into().unwrap_or(i64::MAX)
+}
+
+fn time_text(seconds: i64) -> String {
+    skep_proto::prost_types::Timestamp { seconds, nanos: 0 }.to_string()
+}

@@ -1,0 +1,230 @@
+//! The state of each name and what is missing, for lists, explanations, findings and metrics.
+
+use std::collections::BTreeSet;
+
+use skep_objects::{containers::is_running, https, labels, names, service::networks};
+use skep_proto::{
+    skep::{
+        CertificateSource as Source, CertificateSummary, IssuedCertificate,
+        ListCertificatesRequest, SiteCertificate, certificate_summary::Status,
+    },
+    swarmkit::{Network, Service, ServiceSpec},
+};
+use skep_resources::https as stored;
+use skep_store::{Object as _, Tables};
+
+use crate::{
+    requests::RECORDS_MAX,
+    schedule::{self, DAY, lifetime},
+    sites::{Sites, container},
+    time_text,
+};
+
+/// The names that the request selects, in order.
+pub fn list(
+    tables: &Tables,
+    request: &ListCertificatesRequest,
+    now: i64,
+) -> Vec<CertificateSummary> {
+    let sites = Sites::of(tables);
+    let is_selected = |name: &&String| {
+        let owner = sites.owners.get(*name);
+        (request.names.is_empty() || request.names.contains(name))
+            && (request.service_id.is_empty()
+                || owner.is_some_and(|own| own.id == request.service_id))
+            && (request.stack.is_empty()
+                || owner.is_some_and(|own| labels::stack(own) == Some(&request.stack)))
+    };
+    let obstacle = order_obstacle(&sites);
+    let names =
+        BTreeSet::from_iter(sites.owners.keys().chain(sites.records.keys()).filter(is_selected));
+    names.into_iter().filter_map(|name| summary(&sites, name, obstacle.as_ref(), now)).collect()
+}
+
+/// Whether so little of the certificate's lifetime is left that somebody must act.
+pub fn is_urgent(issued: &IssuedCertificate, now: i64) -> bool {
+    issued.not_after - now < (lifetime(issued) / 6).min(7 * DAY)
+}
+
+fn summary(
+    sites: &Sites<'_>,
+    name: &str,
+    obstacle: Option<&String>,
+    now: i64,
+) -> Option<CertificateSummary> {
+    let new = SiteCertificate { name: name.to_owned(), ..Default::default() };
+    let record = sites.wildcard(name, now).or(sites.records.get(name)).unwrap_or(&new);
+    let (owner, is_ordered) = (sites.owners.get(name), sites.is_ordered(record, now));
+    if owner.is_none() && (record.issued.is_none() || record.name != name) {
+        return None;
+    }
+    let mut summary = CertificateSummary {
+        name: name.to_owned(),
+        source: record.source,
+        issued: record.issued.clone().map(|issued| IssuedCertificate {
+            chain: String::new(),
+            key: String::new(),
+            ..issued
+        }),
+        failures: record.failures,
+        ..Default::default()
+    };
+    let obstacle =
+        obstacle.cloned().or_else(|| record_obstacle(sites, record)).filter(|_| is_ordered);
+    summary.set_status(status(record, is_ordered, obstacle.is_some(), now));
+    if is_ordered && obstacle.is_none() {
+        summary.next_order_at = schedule::order_at(record).max(now);
+    }
+    if summary.status() != Status::Unused {
+        summary.problems = problems(record, &summary, obstacle, now);
+    }
+    if let Some(service) = owner {
+        summary.service_id.clone_from(&service.id);
+        summary.service_name = names::service(service).to_owned();
+        let problem =
+            proxy_obstacle(sites).or_else(|| route_obstacle(sites, service.spec.as_ref()?));
+        summary.route_problems.extend(problem.filter(|own| !summary.problems.contains(own)));
+    }
+    Some(summary)
+}
+
+fn status(record: &SiteCertificate, is_ordered: bool, is_blocked: bool, now: i64) -> Status {
+    let is_failing = is_blocked || record.failures > 0;
+    let Some(issued) = &record.issued else {
+        return if is_failing { Status::Failed } else { Status::Pending };
+    };
+    let left = issued.not_after - now;
+    if !is_ordered && record.source() != Source::Uploaded {
+        Status::Unused
+    } else if left <= 0 {
+        Status::Expired
+    } else if !is_ordered {
+        if left < (lifetime(issued) / 3).min(30 * DAY) { Status::Expiring } else { Status::Valid }
+    } else if now >= record.renew_at && is_failing || is_urgent(issued, now) {
+        Status::Expiring
+    } else if now >= record.renew_at || record.is_requested {
+        Status::Renewing
+    } else {
+        Status::Valid
+    }
+}
+
+fn problems(
+    record: &SiteCertificate,
+    summary: &CertificateSummary,
+    obstacle: Option<String>,
+    now: i64,
+) -> Vec<String> {
+    let mut found = Vec::new();
+    if let (Some(issued), Status::Expiring | Status::Expired) = (&record.issued, summary.status()) {
+        found.push(format!("its validity ends at {}", time_text(issued.not_after)));
+        found.extend(
+            (record.source() == Source::Uploaded)
+                .then(|| "import the next one with 'skep certificate import'".to_owned()),
+        );
+    }
+    found.extend(obstacle);
+    found.extend(
+        [&record.check_problem, &record.error].into_iter().filter(|text| !text.is_empty()).cloned(),
+    );
+    if !found.is_empty() && summary.next_order_at > now {
+        found.push(format!("the next order is at {}", time_text(summary.next_order_at)));
+    }
+    found
+}
+
+pub(crate) fn too_many() -> String {
+    format!("a swarm can have at most {RECORDS_MAX} names; remove some with 'skep certificate rm'")
+}
+
+fn record_obstacle(sites: &Sites<'_>, record: &SiteCertificate) -> Option<String> {
+    if sites.records.contains_key(&record.name) {
+        return None;
+    }
+    let error = stored::certificate(sites.tables, &record.name).err();
+    error
+        .map(|error| error.to_string())
+        .or_else(|| (sites.records.len() >= RECORDS_MAX).then(too_many))
+}
+
+/// Why no name gets an order.
+pub(crate) fn order_obstacle(sites: &Sites<'_>) -> Option<String> {
+    proxy_obstacle(sites).or_else(|| match stored::account(sites.tables) {
+        Ok(Some(_)) => None,
+        Ok(None) => Some(
+            "the swarm has no account at a CA; run 'skep certificate account --email ADDRESS'"
+                .into(),
+        ),
+        Err(error) => Some(error.to_string()),
+    })
+}
+
+fn proxy_obstacle(sites: &Sites<'_>) -> Option<String> {
+    let Some(proxy) = sites.proxies.first() else {
+        return Some("the swarm has no proxy; run 'skep proxy enable --email ADDRESS'".into());
+    };
+    (!sites.proxy_tasks().any(is_running)).then(|| {
+        format!("no proxy is running; see 'skep service explain {}'", names::service(proxy))
+    })
+}
+
+fn route_obstacle(sites: &Sites<'_>, spec: &ServiceSpec) -> Option<String> {
+    if !https::is_routed(spec) {
+        let mut options = sites
+            .proxies
+            .iter()
+            .filter_map(|proxy| container(proxy.spec.as_ref()?.task.as_deref()))
+            .flat_map(|own| &own.args);
+        let is_ignored = labels::text(spec, "traefik.enable").is_none()
+            && options
+                .any(|option| option.to_ascii_lowercase().ends_with("exposedbydefault=false"));
+        return is_ignored.then(|| "the service has its own Traefik router, so Skep adds no route; set traefik.enable=true, or \
+ remove the router's labels".into());
+    }
+    let mut own = spec.task.iter().flat_map(|task| &task.networks).chain(&spec.networks);
+    if own.any(|network| sites.proxies_on(&network.target) > 0) {
+        return None;
+    }
+    let name = |proxy: &&Service| {
+        Some(
+            sites
+                .tables
+                .get_text::<Network>(&networks(proxy).first()?.target)?
+                .name()?
+                .into_owned(),
+        )
+    };
+    Some(match sites.proxies.iter().find_map(name) {
+        Some(name) => {
+            format!("the service is on no network of the proxy; add it to the network {name}")
+        }
+        None => {
+            "the proxy is on no network; attach it and the service to one overlay network".into()
+        }
+    })
+}
+
+/// What would keep requests from a service with this spec.
+pub fn warnings(tables: &Tables, spec: &ServiceSpec) -> Option<String> {
+    labels::text(spec, labels::HTTPS)?;
+    let sites = Sites::of(tables);
+    proxy_obstacle(&sites).or_else(|| route_obstacle(&sites, spec))
+}
+
+/// The names of a service's label that an older service has too.
+pub fn conflicts(tables: &Tables, service: &Service) -> Vec<String> {
+    let own = service.spec.as_ref().map(https::sites).unwrap_or_default();
+    if own.is_empty() {
+        return Vec::new();
+    }
+    let owners = Sites::of(tables).owners;
+    let conflict = |site: &https::Site| {
+        let owner = owners.get(&site.name).filter(|owner| owner.id != service.id)?;
+        Some(format!(
+            "the requests for {} go to {}, which has that name too",
+            site.name,
+            names::service(owner)
+        ))
+    };
+    own.iter().filter_map(conflict).collect()
+}

@@ -1,0 +1,120 @@
+//! One order. Its key and URL are stored before they are needed, so any leader can continue it.
+
+use std::time::Duration;
+
+use rcgen::{CertificateParams, DistinguishedName, KeyPair};
+use skep_proto::skep::{
+    AcmeAccount, CertificateSource as Source, IssuedCertificate, SiteCertificate,
+};
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use crate::{
+    Https, HttpsError,
+    authority::Step,
+    error::{Result, invalid},
+    pem,
+    requests::modify,
+    schedule,
+};
+
+/// Some CAs need minutes. An order that takes longer is continued after a backoff.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(300);
+/// The delay between polls doubles from the first value to the second.
+const POLL_DELAY_MIN: Duration = Duration::from_millis(100);
+const POLL_DELAY_MAX: Duration = Duration::from_secs(5);
+
+/// Stores the certificate or the failure. Fails only if it cannot.
+pub async fn run(https: &Https, account: &AcmeAccount, mut record: SiteCertificate) -> Result<()> {
+    let ordered = async {
+        if record.order_url.is_empty() {
+            place(https, account, &mut record).await?;
+        }
+        complete(https, account, &record).await
+    };
+    let timed_out =
+        |_| Err(HttpsError::Unavailable("the CA has not completed the order in time".into()));
+    match timeout(ORDER_TIMEOUT, ordered).await.unwrap_or_else(timed_out) {
+        Ok(issued) => {
+            info!(name = record.name, serial = issued.serial, "a certificate was issued");
+            let store = |own: &mut SiteCertificate| {
+                schedule::note_certificate(own, issued);
+                if own.source() == Source::Uploaded {
+                    own.set_source(Source::Adopted);
+                }
+            };
+            modify(&https.store, &record, store).await.map(drop)
+        }
+        Err(error @ HttpsError::Interrupted(_)) => Err(error),
+        Err(error) => {
+            warn!(name = record.name, %error, "the order of a certificate failed");
+            modify(&https.store, &record, |own| schedule::note_failure(own, &error, https.now()))
+                .await
+                .map(drop)
+        }
+    }
+}
+
+async fn place(https: &Https, account: &AcmeAccount, record: &mut SiteCertificate) -> Result<()> {
+    let key = KeyPair::generate().map_err(invalid)?.serialize_pem();
+    let begin = |own: &mut SiteCertificate| {
+        own.order_key = key;
+        schedule::note_attempt(own, https.now());
+    };
+    *record = modify(&https.store, record, begin).await?;
+    let replaces =
+        record.issued.as_ref().filter(|_| record.has_window).map(|issued| &*issued.chain);
+    let url = match https.authority.order(account, &record.name, replaces).await {
+        // Another account has ordered it, or it was replaced before the swarm was restored.
+        Err(HttpsError::Refused(_) | HttpsError::Invalid(_)) if replaces.is_some() => {
+            https.authority.order(account, &record.name, None).await
+        }
+        outcome => outcome,
+    }?;
+    *record = modify(&https.store, record, |own| own.order_url = url).await?;
+    Ok(())
+}
+
+async fn complete(
+    https: &Https,
+    account: &AcmeAccount,
+    record: &SiteCertificate,
+) -> Result<IssuedCertificate> {
+    let (authority, url) = (&https.authority, &record.order_url);
+    let (mut published, mut delay) = (None, POLL_DELAY_MIN);
+    loop {
+        match authority.poll(account, url).await? {
+            Step::Challenge { token, answer, is_validating } if published.is_none() => {
+                published = Some(https.proxies.add(&token, &answer));
+                if !is_validating {
+                    https.proxies.wait_for(&token).await?;
+                    authority.validate(account, url).await?;
+                }
+            }
+            Step::Challenge { .. } | Step::Wait => {}
+            Step::Finalize => {
+                authority.finalize(account, url, &signing_request(record).map_err(invalid)?).await?
+            }
+            Step::Issued(chain) => return checked(&chain, record, https.now()),
+        }
+        sleep(delay).await;
+        delay = POLL_DELAY_MAX.min(2 * delay);
+    }
+}
+
+fn signing_request(record: &SiteCertificate) -> std::result::Result<Vec<u8>, rcgen::Error> {
+    let mut params = CertificateParams::new([record.name.clone()])?;
+    params.distinguished_name = DistinguishedName::new();
+    Ok(params.serialize_request(&KeyPair::from_pem(&record.order_key)?)?.der().to_vec())
+}
+
+fn checked(chain: &str, record: &SiteCertificate, now: i64) -> Result<IssuedCertificate> {
+    let issued = pem::read(&format!("{chain}\n{}", record.order_key), now)?;
+    if !issued.names.contains(&record.name) {
+        return Err(invalid("the CA has issued a certificate for another name"));
+    }
+    if issued.not_after <= now {
+        return Err(invalid("the new certificate has expired; check the leader's clock"));
+    }
+    Ok(issued)
+}

@@ -1,0 +1,153 @@
+//! The transactions that change the record of a name.
+
+use skep_objects::{names, quote::bare};
+use skep_proto::{
+    skep::{
+        CertificateChange, CertificateSource as Source, ImportCertificateRequest,
+        RemoveCertificateRequest, SiteCertificate,
+    },
+    swarmkit::Resource,
+};
+use skep_resources::{ReadError, RecordError, Typed as _, https::certificate, save};
+use skep_store::{By, Store, Tx};
+
+use crate::{
+    HttpsError,
+    error::{Result, invalid},
+    listing, pem, schedule,
+    sites::Sites,
+    time_text,
+};
+
+/// Traefik reads all certificates again at each change.
+pub(crate) const RECORDS_MAX: usize = 5_000;
+
+/// Changes a record for the leader's loop, unless the operator has replaced or removed it since it
+/// was `seen`.
+pub(crate) async fn modify(
+    store: &Store,
+    seen: &SiteCertificate,
+    change: impl FnOnce(&mut SiteCertificate),
+) -> Result<SiteCertificate> {
+    let written = store.update(|tx| -> Result<SiteCertificate> {
+        let stored = certificate(tx, &seen.name)?
+            .filter(|own| own.issued == seen.issued && own.order_key == seen.order_key);
+        let mut record = stored.ok_or_else(|| {
+            HttpsError::Interrupted("it was replaced or removed meanwhile".into())
+        })?;
+        change(&mut record);
+        save(tx, &record)?;
+        Ok(record)
+    });
+    Ok(written.await?)
+}
+
+/// Stores a certificate for each of its names.
+pub fn import(tx: &mut Tx, request: &ImportCertificateRequest) -> Result<CertificateChange> {
+    let now = tx.now().seconds;
+    let (issued, mut change) = (pem::read(&request.pem, now)?, CertificateChange::default());
+    if !(issued.not_before..issued.not_after).contains(&now) {
+        let why = format!(
+            "the certificate of {} is only valid from {} to {}",
+            issued.names[0],
+            time_text(issued.not_before),
+            time_text(issued.not_after)
+        );
+        if !request.is_adopted {
+            return Err(invalid(why));
+        }
+        change.warnings.push(format!("skipped: {why}"));
+        return Ok(change);
+    }
+    for name in &issued.names {
+        let mut record = match certificate(tx, name)? {
+            Some(record) => record,
+            None if tx.find::<Resource>(By::Kind(SiteCertificate::KIND.into())).count()
+                >= RECORDS_MAX =>
+            {
+                return Err(invalid(listing::too_many()));
+            }
+            None => SiteCertificate { name: name.clone(), created_at: now, ..Default::default() },
+        };
+        if request.is_adopted
+            && record.issued.as_ref().is_some_and(|own| own.not_after > issued.not_after)
+        {
+            change.warnings.push(format!("skipped: {name} has a newer certificate"));
+            continue;
+        }
+        let is_renewed = request.is_adopted && !name.starts_with('*');
+        if !is_renewed {
+            change.warnings.push(format!(
+                "Skep does not renew {name}; import the next certificate before {}",
+                time_text(issued.not_after)
+            ));
+        }
+        record.set_source(if is_renewed { Source::Adopted } else { Source::Uploaded });
+        schedule::note_certificate(&mut record, issued.clone());
+        if !request.dry_run {
+            save(tx, &record)?;
+        }
+        change.names.push(name.clone());
+    }
+    Ok(change)
+}
+
+/// Asks for one order now. That ends the backoff, but no limit of the CA.
+pub fn renew(tx: &mut Tx, name: &str) -> Result<CertificateChange> {
+    let (sites, now) = (Sites::of(tx), tx.now().seconds);
+    let new = sites.owners.contains_key(name).then(|| SiteCertificate {
+        name: name.to_owned(),
+        created_at: now,
+        ..Default::default()
+    });
+    let mut record =
+        certificate(tx, name)?.or(new).ok_or_else(|| HttpsError::NotFound(bare(name)))?;
+    if name.starts_with('*') {
+        return Err(invalid("Skep cannot order wildcards; use 'skep certificate import'"));
+    }
+    if let Some(why) = listing::order_obstacle(&sites) {
+        return Err(invalid(why));
+    }
+    let limit = schedule::limited_until(&record);
+    if now < limit {
+        return Err(invalid(format!(
+            "the CA's rate limits allow no order before {}; the last one failed: {}",
+            time_text(limit),
+            record.error
+        )));
+    }
+    (record.is_requested, record.retry_at) = (true, 0);
+    save(tx, &record)?;
+    Ok(CertificateChange { names: vec![record.name], warnings: Vec::new() })
+}
+
+/// Removes the certificate of a name, with its key.
+pub fn remove(tx: &mut Tx, request: &RemoveCertificateRequest) -> Result<CertificateChange> {
+    let (name, sites, now) = (&request.name, Sites::of(tx), tx.now().seconds);
+    let others = match certificate(tx, name) {
+        Ok(Some(record)) => record.issued.map_or(0, |issued| {
+            sites.records.values().filter(|other| other.issued.as_ref() == Some(&issued)).count()
+                - 1
+        }),
+        Ok(None) => return Err(HttpsError::NotFound(bare(name))),
+        Err(ReadError::Damaged(_)) => 0,
+        Err(error) => return Err(error.into()),
+    };
+    let uses_it =
+        |own: &str| sites.wildcard(own, now).map_or(own, |wildcard| &wildcard.name) == name;
+    if let Some((_, service)) = sites.owners.iter().find(|(own, _)| !request.force && uses_it(own))
+    {
+        return Err(invalid(format!(
+            "service {} uses it; with --force it has no certificate until a new one is issued",
+            names::service(service)
+        )));
+    }
+    if let Some(write) =
+        skep_resources::remove::<SiteCertificate>(tx, &[name]).filter(|_| !request.dry_run)
+    {
+        write.apply(tx).map_err(RecordError::from)?;
+    }
+    let warning = (others > 0)
+        .then(|| format!("the certificate of {name} stays on the proxies for its other names"));
+    Ok(CertificateChange { names: vec![name.clone()], warnings: Vec::from_iter(warning) })
+}

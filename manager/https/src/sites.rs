@@ -1,0 +1,149 @@
+//! The proxies, the host names with their services, and the stored certificates.
+
+use std::collections::BTreeMap;
+
+use skep_objects::{
+    https::{self, is_proxy},
+    service::is_job,
+    task::{is_on_lost_node, is_on_worker},
+};
+use skep_proto::{
+    skep::{CertificateSource as Source, SiteCertificate},
+    swarmkit::{ContainerSpec, Service, Task, TaskSpec, task_spec::Runtime},
+};
+use skep_resources::ReadError;
+use skep_store::{By, Tables};
+
+pub struct Sites<'t> {
+    pub tables: &'t Tables,
+    pub proxies: Vec<&'t Service>,
+    /// The service of each name. If several have it, the oldest.
+    pub owners: BTreeMap<String, &'t Service>,
+    pub records: BTreeMap<String, SiteCertificate>,
+    pub unreadable: Vec<ReadError>,
+}
+
+impl<'t> Sites<'t> {
+    pub fn of(tables: &'t Tables) -> Sites<'t> {
+        let mut services = Vec::from_iter(
+            tables
+                .all::<Service>()
+                .map(|service| &**service)
+                .filter(|service| is_relevant(service)),
+        );
+        services.sort_by_key(|service| {
+            service.meta.and_then(|meta| meta.created_at).map(|at| (at.seconds, at.nanos))
+        });
+        let proxies =
+            services.iter().copied().filter(|service| is_proxy_service(tables, service)).collect();
+        let mut sites = Sites {
+            tables,
+            proxies,
+            owners: BTreeMap::new(),
+            records: BTreeMap::new(),
+            unreadable: Vec::new(),
+        };
+        for service in &services {
+            for site in service.spec.iter().flat_map(https::sites) {
+                sites.owners.entry(site.name).or_insert(service);
+            }
+        }
+        for service in &services {
+            for (name, resolver) in service.spec.iter().flat_map(https::resolver_names) {
+                if sites.replaces_resolver(resolver) {
+                    sites.owners.entry(name).or_insert(service);
+                }
+            }
+        }
+        for record in skep_resources::list::<SiteCertificate>(tables, &[]) {
+            match record {
+                Ok(record) => {
+                    sites.records.insert(record.name.clone(), record);
+                }
+                Err(error) => sites.unreadable.push(error),
+            }
+        }
+        sites
+    }
+
+    /// Whether Skep orders for the routers that name this resolver: no proxy defines it itself.
+    fn replaces_resolver(&self, resolver: &str) -> bool {
+        let plain = |text: &str| text.to_ascii_lowercase().replace('_', ".");
+        let option = plain(&format!("certificatesresolvers.{resolver}."));
+        let containers =
+            self.proxies.iter().filter_map(|proxy| container(proxy.spec.as_ref()?.task.as_deref()));
+        let mut words =
+            containers.flat_map(|own| own.command.iter().chain(&own.args).chain(&own.env));
+        !self.proxies.is_empty() && !words.any(|word| plain(word).contains(&option))
+    }
+
+    /// The proxies that run or are about to, on nodes that are up.
+    pub fn proxy_tasks(&self) -> impl Iterator<Item = &'t Task> {
+        self.proxies
+            .iter()
+            .flat_map(|service| proxy_tasks(self.tables, service))
+            .filter(|task| !is_on_lost_node(self.tables, task))
+    }
+
+    /// The wildcard certificate that a name uses, if it has no valid one of its own.
+    pub fn wildcard(&self, name: &str, now: i64) -> Option<&SiteCertificate> {
+        if self.records.get(name).is_some_and(|own| is_valid(own, now) || own.is_requested) {
+            return None;
+        }
+        self.records.get(&format!("*.{}", name.split_once('.')?.1))
+    }
+
+    /// Whether the leader orders certificates for the name.
+    pub fn is_ordered(&self, record: &SiteCertificate, now: i64) -> bool {
+        let is_wanted = match record.source() {
+            Source::Ordered => self.owners.contains_key(&record.name),
+            Source::Adopted => true,
+            Source::Uploaded => false,
+        };
+        record.is_requested || is_wanted && self.wildcard(&record.name, now).is_none()
+    }
+}
+
+pub fn is_valid(record: &SiteCertificate, now: i64) -> bool {
+    record.issued.as_ref().is_some_and(|issued| now < issued.not_after)
+}
+
+/// Whether the service may be a proxy, or has host names.
+pub fn is_relevant(service: &Service) -> bool {
+    service.spec.iter().chain(&service.previous_spec).any(|spec| is_proxy(spec.task.as_deref()))
+        || skep_objects::labels::has(service, skep_objects::labels::HTTPS)
+        || service.spec.iter().any(|spec| !https::resolver_names(spec).is_empty())
+}
+
+/// During an update that removes the mount, old tasks still have it.
+fn is_proxy_service(tables: &Tables, service: &Service) -> bool {
+    let [is, was] = [&service.spec, &service.previous_spec]
+        .map(|spec| spec.as_ref().is_some_and(|spec| is_proxy(spec.task.as_deref())));
+    !is_job(service) && (is || was && proxy_tasks(tables, service).next().is_some())
+}
+
+fn proxy_tasks<'t>(
+    tables: &'t Tables,
+    service: &Service,
+) -> impl Iterator<Item = &'t Task> + use<'t> {
+    tasks(tables, service).filter(|task| is_on_worker(task) && is_proxy(task.spec.as_deref()))
+}
+
+pub fn tasks<'t>(
+    tables: &'t Tables,
+    service: &Service,
+) -> impl Iterator<Item = &'t Task> + use<'t> {
+    service
+        .id
+        .parse()
+        .into_iter()
+        .flat_map(|id| tables.find::<Task>(By::Service(id)))
+        .map(|task| &**task)
+}
+
+pub fn container(spec: Option<&TaskSpec>) -> Option<&ContainerSpec> {
+    match &spec?.runtime {
+        Some(Runtime::Container(container)) => Some(container),
+        _ => None,
+    }
+}

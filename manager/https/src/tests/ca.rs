@@ -1,0 +1,176 @@
+//! A CA with Let's Encrypt's limits, and the daemons of the proxies that it asks.
+
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
+use rcgen::{CertificateParams, CertificateSigningRequestParams, Issuer, KeyPair};
+use skep_ca::Clock;
+use skep_proto::skep::{AcmeAccount, ProxyCommand};
+use tokio::time::sleep;
+use tonic::Status;
+
+use crate::{
+    HttpsError, Nodes,
+    authority::{Authority, Step, Window},
+    error::Result,
+    schedule::{DAY, HOUR},
+    seconds,
+};
+
+const LATENCY: Duration = Duration::from_millis(100);
+
+pub struct Outside {
+    pub clock: Clock,
+    pub state: Mutex<State>,
+}
+
+pub struct Order {
+    pub name: String,
+    pub at: i64,
+    pub is_replacement: bool,
+    pub step: Result<Step>,
+}
+
+#[derive(Default)]
+pub struct State {
+    pub orders: Vec<Order>,
+    /// Whether the names that begin with `bad` have got their DNS records.
+    pub is_repaired: bool,
+    pub is_behind_nat: bool,
+    pub limited_until: i64,
+    pub refusals: usize,
+    /// Renewal windows by chain.
+    pub windows: BTreeMap<String, Range<i64>>,
+    /// The last command and the file of each daemon.
+    pub daemons: BTreeMap<String, (ProxyCommand, Bytes)>,
+}
+
+impl State {
+    fn resolves(&self, name: &str) -> bool {
+        self.is_repaired || !name.starts_with("bad")
+    }
+
+    fn order(&mut self, url: &str) -> &mut Order {
+        &mut self.orders[url.parse::<usize>().unwrap()]
+    }
+}
+
+impl Outside {
+    /// A request has its effect even if the caller never gets the answer.
+    async fn request<T>(&self, handle: impl FnOnce(MutexGuard<'_, State>, i64) -> T) -> T {
+        sleep(LATENCY).await;
+        let answer = handle(self.state.lock(), seconds(self.clock.now()));
+        sleep(LATENCY).await;
+        answer
+    }
+}
+
+pub fn set_validity(params: &mut CertificateParams, times: Range<i64>) {
+    let time = |seconds: i64| (UNIX_EPOCH + Duration::from_secs(seconds.unsigned_abs())).into();
+    (params.not_before, params.not_after) = (time(times.start), time(times.end));
+}
+
+#[async_trait::async_trait]
+impl Authority for Outside {
+    async fn order(&self, _: &AcmeAccount, name: &str, replaces: Option<&str>) -> Result<String> {
+        self.request(|mut state, now| {
+            if now < state.limited_until {
+                state.refusals += 1;
+                return Err(HttpsError::RateLimited {
+                    detail: "too many orders".into(),
+                    seconds: state.limited_until - now,
+                });
+            }
+            let url = state.orders.len().to_string();
+            let step = Ok(Step::Challenge {
+                token: url.clone(),
+                answer: name.into(),
+                is_validating: false,
+            });
+            state.orders.push(Order {
+                name: name.into(),
+                at: now,
+                is_replacement: replaces.is_some(),
+                step,
+            });
+            Ok(url)
+        })
+        .await
+    }
+
+    async fn poll(&self, _: &AcmeAccount, url: &str) -> Result<Step> {
+        self.request(|mut state, _| state.order(url).step.clone()).await
+    }
+
+    async fn validate(&self, _: &AcmeAccount, url: &str) -> Result<()> {
+        self.request(|mut state, _| {
+            let name = state.order(url).name.clone();
+            let is_answered = state.resolves(&name)
+                && state
+                    .daemons
+                    .values()
+                    .all(|(command, _)| command.challenges.get(url) == Some(&name));
+            state.order(url).step = if is_answered {
+                Ok(Step::Finalize)
+            } else {
+                Err(HttpsError::Refused("no answer".into()))
+            };
+            Ok(())
+        })
+        .await
+    }
+
+    async fn finalize(&self, _: &AcmeAccount, url: &str, request: &[u8]) -> Result<()> {
+        self.request(|mut state, now| {
+            let mut request = CertificateSigningRequestParams::from_der(&request.into()).unwrap();
+            set_validity(&mut request.params, now..now + 9 * DAY);
+            let issuer = Issuer::new(CertificateParams::default(), KeyPair::generate().unwrap());
+            state.order(url).step = Ok(Step::Issued(request.signed_by(&issuer).unwrap().pem()));
+            Ok(())
+        })
+        .await
+    }
+
+    async fn window(&self, _: &AcmeAccount, chain: &str) -> Result<Window> {
+        let times = self.request(|state, _| state.windows.get(chain).cloned()).await;
+        Ok(Window {
+            times: times.ok_or(HttpsError::Refused("unknown".into()))?,
+            ask_again_seconds: 6 * HOUR,
+        })
+    }
+
+    async fn check(&self, name: &str, _: &str) -> Option<String> {
+        self.request(|state, _| {
+            (state.is_behind_nat || !state.resolves(name)).then(|| "port 80 is closed".into())
+        })
+        .await
+    }
+}
+
+#[async_trait::async_trait]
+impl Nodes for Outside {
+    async fn proxy(
+        &self,
+        id: &str,
+        command: ProxyCommand,
+        file: Bytes,
+    ) -> std::result::Result<(), Status> {
+        if id == "slow" {
+            sleep(10 * LATENCY).await;
+        }
+        let mut state = self.state.lock();
+        let (last, stored) = state.daemons.entry(id.into()).or_default();
+        if !file.is_empty() {
+            *stored = file;
+        } else if last.file_digest != command.file_digest {
+            return Err(Status::not_found("another file"));
+        }
+        *last = command;
+        Ok(())
+    }
+}

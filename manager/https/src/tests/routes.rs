@@ -1,0 +1,68 @@
+use skep_proto::{
+    leaving::LEAVING_LABEL,
+    swarmkit::{ContainerSpec, Service, Task, TaskState},
+};
+
+use super::world::{World, pass, spec};
+
+async fn servers(world: &World) -> Vec<String> {
+    let file = world.file().await;
+    let servers = file["http"]["services"]["skep-a_org"]["loadBalancer"]["servers"].as_array();
+    servers
+        .into_iter()
+        .flatten()
+        .map(|own| own["url"].as_str().unwrap().replace("http://10.0.0.", ""))
+        .collect()
+}
+
+async fn update(world: &World, label: &str, image: &str) {
+    let new = spec("web", &[label], ContainerSpec { image: image.into(), ..Default::default() });
+    let change = |service: &mut Service| service.previous_spec = service.spec.replace(new);
+    world.store.update(|tx| tx.modify::<Service>(&"web".parse().unwrap(), change)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn routes_follow_a_corrected_port_a_canary_and_draining() {
+    let world = World::new().await;
+    world.deploy("web", &["skep.https=a.org"]).await;
+    world.start_task("web", "inner", 5).await;
+    assert_eq!(servers(&world).await, ["5:80"]);
+    update(&world, "skep.https=a.org:81", "").await;
+    assert_eq!(servers(&world).await, ["5:81"]);
+    update(&world, "skep.https=a.org:82", "canary").await;
+    world.start_task("web", "inner", 6).await;
+    assert_eq!(servers(&world).await, ["5:81", "6:82"]);
+
+    let leave = |task: &mut Task| {
+        task.set_desired_state(TaskState::Shutdown);
+        task.annotations.get_or_insert_default().labels.insert(LEAVING_LABEL.into(), "5s".into());
+    };
+    world.store.update(|tx| tx.modify::<Task>(&"5".parse().unwrap(), leave)).await.unwrap();
+    assert_eq!(servers(&world).await, ["6:82"]);
+    world.store.update(|tx| tx.remove::<Task>(&"6".parse().unwrap())).await.unwrap();
+    assert_eq!(servers(&world).await, ["5:81"], "the last task serves until it stops");
+
+    world.deploy("newer", &["skep.https=a.org"]).await;
+    world.start_task("newer", "inner", 7).await;
+    assert_eq!(servers(&world).await, ["5:81"]);
+    world.remove("web").await;
+    assert_eq!(servers(&world).await, ["7:80"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn own_routers_get_certificates_and_no_route_around_their_middlewares() {
+    let world = World::new().await;
+    let labels = [
+        "skep.https=a.org",
+        "traefik.http.routers.b.rule=Host(`B.org`) || Host(`{{ env }}`)",
+        "traefik.http.routers.b.tls.certResolver=le",
+        "traefik.http.routers.c.rule=Host(`c.org`)",
+        "traefik.http.routers.c.tls.certresolver=dns",
+        "traefik.http.routers.d.rule=Host(`d.org`)",
+    ];
+    world.deploy("web", &labels).await;
+    pass(5).await;
+    assert_eq!(Vec::from_iter(world.list().into_iter().map(|own| own.name)), ["a.org", "b.org"]);
+    assert_eq!(world.served_chains().await.len(), 2);
+    assert!(world.file().await["http"]["routers"]["skep-a_org"].is_null());
+}

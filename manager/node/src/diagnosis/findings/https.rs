@@ -1,0 +1,48 @@
+//! Host names without a certificate or a route, and certificates that are not renewed.
+
+use skep_diagnosis::{
+    Finding, Severity,
+    finding::{command, counted},
+};
+use skep_https::listing;
+use skep_proto::skep::{CertificateSummary, certificate_summary::Status};
+
+use super::{Facts, rollouts::LISTED_MAX};
+
+const ID: &str = "https";
+
+pub fn host_names(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(tables) = facts.tables else { return Vec::new() };
+    let now = skep_https::seconds(facts.now);
+    let mut all = listing::list(tables, &Default::default(), now);
+    all.retain(|summary| summary.status() != Status::Unused);
+    let mut found = Vec::from_iter(all.iter().filter_map(|summary| finding(summary, now)));
+    found.sort_by_key(|finding| finding.severity);
+    found.truncate(LISTED_MAX);
+    if found.is_empty() && !all.is_empty() {
+        found.push(Finding::fine(
+            ID,
+            format!("{} with a valid certificate", counted(all.len(), "host name")),
+        ));
+    }
+    found
+}
+
+fn finding(summary: &CertificateSummary, now: i64) -> Option<Finding> {
+    let is_urgent = summary.issued.as_ref().is_some_and(|issued| listing::is_urgent(issued, now));
+    let severity =
+        if is_urgent || summary.status() == Status::Failed || !summary.route_problems.is_empty() {
+            Severity::Problem
+        } else if summary.status() == Status::Pending || !summary.problems.is_empty() {
+            Severity::Warning
+        } else {
+            return None;
+        };
+    let finding = if summary.failures > 0 {
+        Finding::new(ID, severity, summary.sentence(), "When you have corrected that, try again:")
+            .commands([command(["skep", "certificate", "renew", &summary.name])])
+    } else {
+        Finding::new(ID, severity, summary.sentence(), "See docs/guides/https.md.")
+    };
+    Some(finding.objects(Some(&summary.service_id).filter(|id| !id.is_empty())))
+}

@@ -1,0 +1,77 @@
+//! Sends commands about volumes and proxies over a node's link.
+
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use skep_proto::skep::{
+    ContainerCall, NodeCommand, ProxyCommand, VolumeCommand, container_frame::Kind,
+};
+use skep_volumes::{Data, Nodes};
+use tonic::Status;
+
+use super::links::Links;
+
+/// Well below the limit for a message.
+const FRAME_BYTES: usize = 32 << 10;
+
+#[async_trait::async_trait]
+impl Nodes for Links {
+    async fn call(
+        &self,
+        daemon_id: &str,
+        command: VolumeCommand,
+        input: Data,
+    ) -> Result<Data, Status> {
+        self.call_with_data(
+            daemon_id,
+            NodeCommand { volume: Some(command), ..Default::default() },
+            input,
+        )
+        .await
+    }
+}
+
+#[async_trait::async_trait]
+impl skep_https::Nodes for Links {
+    async fn proxy(
+        &self,
+        daemon_id: &str,
+        command: ProxyCommand,
+        file: Bytes,
+    ) -> Result<(), Status> {
+        let frames = Vec::from_iter(file.chunks(FRAME_BYTES).map(|chunk| file.slice_ref(chunk)));
+        let command = NodeCommand { proxy: Some(command), ..Default::default() };
+        let mut answer =
+            self.call_with_data(daemon_id, command, stream::iter(frames).map(Ok).boxed()).await?;
+        answer.try_next().await.map(drop)
+    }
+}
+
+impl Links {
+    async fn call_with_data(
+        &self,
+        daemon_id: &str,
+        command: NodeCommand,
+        input: Data,
+    ) -> Result<Data, Status> {
+        let command = NodeCommand { call: Some(ContainerCall::default()), ..command };
+        let input =
+            input.map_ok(Kind::Data).chain(stream::iter([Ok(Kind::End(true))])).map_ok(Into::into);
+        let call =
+            Links::call(self, daemon_id, command, input.boxed()).await.map_err(|_| no_answer())?;
+        let answer = stream::try_unfold(call, |mut call| async {
+            match call.output.message().await.ok().flatten().and_then(|frame| frame.kind) {
+                Some(Kind::Data(data)) => Ok(Some((data, call))),
+                Some(Kind::End(_)) => Ok(None),
+                Some(Kind::Failure(failure)) => {
+                    Err(Status::new(failure.code.into(), failure.message))
+                }
+                _ => Err(no_answer()),
+            }
+        });
+        Ok(answer.boxed())
+    }
+}
+
+fn no_answer() -> Status {
+    Status::unavailable("skepd there does not answer; check the node and its network")
+}

@@ -1,0 +1,6 @@
+//! The service and the metrics for the certificates of services. `skep-https` has the rules.
+
+mod metrics;
+mod service;
+
+pub use self::{metrics::register as register_metrics, service::CertificatesService};

@@ -1,0 +1,94 @@
+//! `skep.v1.Certificates`.
+
+use std::sync::Arc;
+
+use skep_control::query::QueryPool;
+use skep_https::{Https, HttpsError, listing, requests};
+use skep_proto::skep::{
+    AcmeAccount, CertificateChange, ImportCertificateRequest, ListCertificatesRequest,
+    ListCertificatesResponse, RemoveCertificateRequest, RenewCertificateRequest,
+    SetAcmeAccountRequest, certificates_server::Certificates,
+};
+use skep_raft_group::RaftGroup;
+use skep_store::Tx;
+use tonic::{Request, Response, Status};
+
+/// Concurrent queries.
+const QUERIES_MAX: usize = 4;
+
+type Reply<T> = Result<Response<T>, Status>;
+
+pub struct CertificatesService {
+    https: Https,
+    queries: QueryPool,
+}
+
+impl CertificatesService {
+    pub fn new(https: Https, group: Arc<dyn RaftGroup>) -> CertificatesService {
+        CertificatesService {
+            queries: QueryPool::new(https.store.clone(), group, QUERIES_MAX),
+            https,
+        }
+    }
+
+    async fn write<T>(
+        &self,
+        transaction: impl FnOnce(&mut Tx) -> Result<T, HttpsError>,
+    ) -> Reply<T> {
+        Ok(Response::new(self.https.store.update(transaction).await.map_err(HttpsError::from)?))
+    }
+}
+
+#[tonic::async_trait]
+impl Certificates for CertificatesService {
+    async fn list_certificates(
+        &self,
+        request: Request<ListCertificatesRequest>,
+    ) -> Reply<ListCertificatesResponse> {
+        let (request, now, warnings) =
+            (request.into_inner(), self.https.now(), self.https.delivery_problems());
+        let checks_ports = request.checks_ports;
+        let listed = self.queries.run(move |view| {
+            let account = skep_resources::https::account(&view).ok().flatten();
+            Ok(ListCertificatesResponse {
+                certificates: listing::list(&view, &request, now),
+                warnings,
+                account: account.map(|own| AcmeAccount { key: Default::default(), ..own }),
+            })
+        });
+        let mut reply = listed.await?.into_inner();
+        if checks_ports {
+            self.https.check_ports(&mut reply.certificates).await;
+        }
+        Ok(Response::new(reply))
+    }
+
+    async fn set_acme_account(
+        &self,
+        request: Request<SetAcmeAccountRequest>,
+    ) -> Reply<CertificateChange> {
+        self.queries.read_barrier().await?;
+        Ok(Response::new(self.https.set_account(request.into_inner()).await?))
+    }
+
+    async fn import_certificate(
+        &self,
+        request: Request<ImportCertificateRequest>,
+    ) -> Reply<CertificateChange> {
+        self.write(|tx| requests::import(tx, request.get_ref())).await
+    }
+
+    async fn renew_certificate(
+        &self,
+        request: Request<RenewCertificateRequest>,
+    ) -> Reply<CertificateChange> {
+        self.write(|tx| requests::renew(tx, &request.get_ref().name)).await
+    }
+
+    async fn remove_certificate(
+        &self,
+        request: Request<RemoveCertificateRequest>,
+    ) -> Reply<CertificateChange> {
+        self.write(|tx| requests::remove(tx, request.get_ref())).await
+    }
+}

@@ -1,0 +1,112 @@
+//! Three machines under constant load.
+
+use std::{thread, time::Duration};
+
+use skep_testkit::wait::until_blocking;
+use tokio::task::block_in_place;
+use tokio_util::sync::CancellationToken;
+
+use super::lab::Lab;
+use crate::docker::support::{ENGINE_LIMIT, Load};
+
+const SHOP: &str = "shop.example.org";
+/// Nobody asks for its renewal.
+const BLOG: &str = "blog.example.org";
+const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_request_fails_through_renewals_killed_leaders_updates_and_restarts() {
+    let Some(lab) = Lab::start(Load::Alone, 3).await else { return };
+    let [first, second, third] = &lab.machines[..] else { unreachable!() };
+    first.init();
+    second.join(first, "manager");
+    third.join(first, "manager");
+    lab.enable();
+    let printed =
+        lab.serve(&format!("--name web --replicas 3 --network skep-proxy --https {SHOP}:8080"));
+    assert!(printed.contains("shop.example.org is valid"), "{printed}");
+    for machine in &lab.machines {
+        let addr = machine.host().addr();
+        let curl = format!("curl -sSL --noproxy '*' --cacert root.pem --connect-to ::{addr}:");
+        first.sh_until(
+            &format!("{curl} -w '%{{scheme}} %{{http_code}}' http://{SHOP}/hostname | tr A-Z a-z"),
+            "https 200",
+        );
+    }
+    assert_eq!(lab.orders(), 1);
+
+    first.sh(&format!("skep certificate account --profile short && skep service update --https {SHOP}:8080,{BLOG}:8080 web"));
+    let blog = Vec::from_iter(lab.machines.iter().map(|machine| lab.wait_for(machine, BLOG, 200)));
+    under_load(&lab, 3, || {
+        for step in ["/order-plz", "/authZ", "/chalZ", "/finalize-order", "/certZ"] {
+            kill_leader_at(&lab, step);
+        }
+        first.sh("skep service update --env-add A=1 --update-parallelism 2 web");
+        first.sh("skep service update --env-add A=2 --update-order start-first --canary 1 web");
+        first.sh("skep service promote web");
+        lab.wait_for_renewal(BLOG, &blog[0]);
+        first.sh("skep certificate account --profile long && skep certificate renew --all");
+        first.sh("skep certificate renew --all");
+
+        // No quorum, and then no daemon at all.
+        lab.machines.iter().for_each(|machine| machine.stop_skepd());
+        lab.machines.iter().for_each(|machine| machine.start_skepd(&[]));
+        first.sh_until("skep certificate ls", "valid");
+    });
+
+    third.kill_skepd();
+    third.host().kill().unwrap();
+    under_load(&lab, 2, || {
+        first.sh_until("skep node ls", "Down");
+        first.sh(&format!("skep certificate renew {SHOP}"));
+    });
+    let orders = lab.orders();
+    third.host().start().unwrap();
+    third.start_skepd(&[]);
+    assert_eq!(lab.wait_for(third, SHOP, 200), lab.wait_for(first, SHOP, 200));
+    assert_eq!(lab.orders(), orders);
+}
+
+/// Kills the leader as soon as the CA has got this request of an order.
+fn kill_leader_at(lab: &Lab, step: &str) {
+    let (first, leader) = (&lab.machines[0], &lab.machines[1]);
+    let name = leader.host().name();
+    first.sh_until(&format!("skep raft transfer {name}; skep node ls --format '{{{{.Hostname}}}} {{{{.ManagerStatus}}}}'"), &format!("{name} Leader"));
+    let (old, before) = (lab.wait_for(first, SHOP, 200), lab.requests(step));
+    first.sh(&format!("skep certificate renew --detach {SHOP}"));
+    until_blocking(step, ENGINE_LIMIT, || {
+        (lab.requests(step) > before).then_some(()).ok_or("no request")
+    })
+    .unwrap();
+    leader.kill_skepd();
+    leader.start_skepd(&[]);
+    lab.wait_for_renewal(SHOP, &old);
+}
+
+/// Sends requests to so many machines during `work`. None may fail.
+fn under_load(lab: &Lab, machines: usize, work: impl FnOnce()) {
+    let over = CancellationToken::new();
+    let send = || {
+        let targets =
+            lab.machines[..machines].iter().flat_map(|machine| [(machine, SHOP), (machine, BLOG)]);
+        let outcomes =
+            targets.cycle().take_while(|_| !over.is_cancelled()).map(|(machine, name)| {
+                thread::sleep(REQUEST_INTERVAL);
+                lab.get(machine, name, 200)
+                    .err()
+                    .map(|error| format!("{}: {error}", machine.host().name()))
+            });
+        outcomes.collect::<Vec<_>>()
+    };
+    let outcomes = block_in_place(|| {
+        thread::scope(|scope| {
+            let (load, stop) = (scope.spawn(send), over.clone().drop_guard());
+            work();
+            drop(stop);
+            load.join().unwrap()
+        })
+    });
+    println!("{} requests to {machines} machines", outcomes.len());
+    assert!(outcomes.len() >= 2 * machines);
+    assert_eq!(Vec::from_iter(outcomes.into_iter().flatten()), [""; 0]);
+}

@@ -1,0 +1,5 @@
+//! HTTPS with real engines, Traefik and Pebble.
+
+mod failover;
+pub mod lab;
+mod one_machine;

@@ -1,0 +1,50 @@
+//! The words for the states of services' certificates.
+
+use crate::skep::{CertificateSource as Source, CertificateSummary, certificate_summary::Status};
+
+impl Status {
+    /// As lists show it.
+    pub fn word(self) -> &'static str {
+        match self {
+            Status::Pending => "pending",
+            Status::Valid => "valid",
+            Status::Renewing => "renewing",
+            Status::Expiring => "expiring",
+            Status::Expired => "expired",
+            Status::Failed => "failed",
+            Status::Unused => "unused",
+        }
+    }
+}
+
+impl Source {
+    /// As lists show it.
+    pub fn word(self) -> &'static str {
+        match self {
+            Source::Ordered => "ordered",
+            Source::Adopted => "adopted",
+            Source::Uploaded => "uploaded",
+        }
+    }
+}
+
+impl CertificateSummary {
+    /// The problems of the certificate and of the route, in one line.
+    pub fn problem_text(&self) -> String {
+        [&self.problems[..], &self.route_problems].concat().join("; ")
+    }
+
+    /// The state of the name, as a sentence.
+    pub fn sentence(&self) -> String {
+        let state = format!("the certificate of {} is {}", self.name, self.status().word());
+        let state = match self.status() {
+            Status::Failed => format!("{} has no certificate", self.name),
+            _ => state,
+        };
+        match self.problem_text().as_str() {
+            "" => state,
+            text if self.problems.is_empty() => format!("{state}, but {text}"),
+            text => format!("{state}: {text}"),
+        }
+    }
+}

@@ -182,7 +182,7 @@ pub async fn run(arguments: Arguments) -> Result<(), Failure> {
             complete.run(skep_input::without_empty_variables(Arguments::command())).await
         }
         Command::Stack(stack::Command::Config(config)) => config.run(),
-        Command::Proxy(proxy::Command::Config(config)) => config.run(),
+
         Command::Backup(backup::Command::Inspect(inspect)) => inspect.run(),
         Command::Backup(backup::Command::Verify(verify)) => verify.run(),
         Command::Context(command) => remote::commands::run(command),

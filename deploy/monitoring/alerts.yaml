@@ -165,3 +165,10 @@ groups:
         annotations:
           summary: "{{ $labels.name }} gets no new certificate"
           description: "`skep certificate ls` has the reason and the expiry: docs/guides/https.md, \"When it does not work\"."
+      - alert: SkepHttpsRouteFailing
+        expr: max by (job, name) (skep_https_route_failing) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "requests for {{ $labels.name }} do not reach its service"
+          description: "`skep certificate ls` has the reason: docs/guides/https.md, \"When it does not work\"."

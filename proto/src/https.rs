@@ -43,7 +43,9 @@ impl CertificateSummary {
         };
         match self.problem_text().as_str() {
             "" => state,
-            text if self.problems.is_empty() => format!("{state}, but {text}"),
+            text if self.problems.is_empty() || self.status() == Status::Valid => {
+                format!("{state}, but {text}")
+            }
             text => format!("{state}: {text}"),
         }
     }

@@ -45,7 +45,7 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Inspect(inspect) => {
             stored::inspect_with_pretty(inspect, payload::config, session).await
         }
-        Command::Rm(remove) => stored::remove::<Config>(&remove.names, false, session).await,
+        Command::Rm(remove) => remove.run::<Config>(session).await,
     }
 }
 

@@ -5,11 +5,17 @@ use skep_ctl_base::{
     connect::Connection,
     errors::Failure,
     objects::{Selection, Stored as _},
-    output::Output,
+    resolve::named,
     session::Session,
+    stored,
 };
-use skep_objects::{https::PROXY_FOLDER, labels, ports};
-use skep_proto::swarmkit::{Service, port_config::Protocol};
+use skep_ctl_operations::dry_run::DryRun;
+use skep_objects::{
+    https::{PROXY_FOLDER, router_names},
+    labels, ports,
+    service::networks,
+};
+use skep_proto::swarmkit::{Service, port_config::Protocol, task_spec::Runtime};
 
 use crate::{
     certificate::AccountOptions,
@@ -18,28 +24,40 @@ use crate::{
 
 /// The name of the stack and of its network.
 const NAME: &str = "skep-proxy";
+const SERVICE: &str = "skep-proxy_traefik";
 const DEFAULT_IMAGE: &str = "traefik:v3.7";
 const ON_MANAGERS: &str = "node.role==manager";
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     Enable(Box<Enable>),
+    Disable(Disable),
     Config(Config),
 }
 
 /// Register at a CA, and deploy Traefik as the stack skep-proxy
 ///
 /// You accept the CA's terms of service. When you run it again, options that you leave out keep
-/// their values. 'skep stack rm skep-proxy' removes the proxy.
+/// their values.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  skep proxy enable --email you@example.org")]
 pub struct Enable {
+    /// Discard the changes that you have made to the proxy
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     stack: StackOptions,
     #[command(flatten)]
     rollout: RolloutOptions,
     #[command(flatten)]
     account: AccountOptions,
+}
+
+/// Remove the proxy, which takes its host names offline; its network and the certificates stay
+#[derive(Debug, clap::Args)]
+pub struct Disable {
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 /// Print the proxy's Compose file, to change and deploy it yourself
@@ -63,22 +81,33 @@ struct StackOptions {
 pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
     match command {
         Command::Enable(enable) => enable.run(session).await,
-        Command::Config(config) => config.run(),
+        Command::Disable(disable) => {
+            stored::Remove { names: vec![SERVICE.to_owned()], dry_run: disable.dry_run.is_asked() }
+                .run::<Service>(session)
+                .await
+        }
+        Command::Config(config) => config.run(session).await,
     }
 }
 
 impl Config {
-    /// Needs no daemon.
-    pub fn run(self) -> Result<(), Failure> {
-        Output::stdout().raw(self.stack.file().as_bytes())
+    async fn run(mut self, mut session: Session) -> Result<(), Failure> {
+        if let Some(current) = named(&session.connection, SERVICE).await? {
+            self.stack.keep(&current);
+        }
+        session.output.raw(self.stack.file().as_bytes())
     }
 }
 
 impl Enable {
     async fn run(mut self, session: Session) -> Result<(), Failure> {
-        if let Some(current) = current_proxy(&session.connection).await? {
-            self.stack.keep(&current);
-        }
+        match named(&session.connection, SERVICE).await? {
+Some(current) if !self.force && !self.rollout.is_dry_run() && has_additions(&current, &self.stack.file()) => return Err(Failure::Invalid(
+"the proxy has settings that this command would discard; see them with --dry-run, and \
+ deploy your own file or use --force".into())),
+Some(current) => self.stack.keep(&current),
+None => check_ports(&session.connection).await?,
+}
         if self.account.is_given() && !self.rollout.is_dry_run() {
             self.account.register(&session.connection).await?;
         } else if crate::certificate::list(&session.connection, Default::default())
@@ -94,24 +123,40 @@ impl Enable {
         let folder = tempfile::tempdir()?;
         let file = folder.path().join("proxy.yaml");
         std::fs::write(&file, self.stack.file())?;
-        Deploy::of_file(file, NAME, self.rollout).run(session).await
+        let (connection, is_dry_run) = (session.connection.clone(), self.rollout.is_dry_run());
+        Deploy::of_file(file, NAME, self.rollout).run(session).await?;
+        if !is_dry_run {
+            crate::certificate::report::of_routes(&connection).await;
+        }
+        Ok(())
     }
 }
 
-/// The service of the stack. Fails if there is none, and another one has its ports.
-async fn current_proxy(connection: &Connection) -> Result<Option<Service>, Failure> {
+/// Whether the service has more than `file` gives it: its options, one network, two mounts and two
+/// ports.
+fn has_additions(service: &Service, file: &str) -> bool {
+    let Some(spec) = &service.spec else { return false };
+    let runtime = spec.task.as_ref().and_then(|task| task.runtime.as_ref());
+    let Some(Runtime::Container(own)) = runtime else { return true };
+    own.args.iter().any(|option| !file.contains(option))
+        || own.env.len() + own.configs.len() + own.secrets.len() > 0
+        || networks(service).len() > 1
+        || own.mounts.len() > 2
+        || ports::asked(spec).count() > 2
+        || router_names(spec).next().is_some()
+}
+
+async fn check_ports(connection: &Connection) -> Result<(), Failure> {
     let services = Service::list(connection, Selection::default())
         .await
         .map_err(Failure::call("list services"))?;
-    if let Some(own) = services.iter().find(|service| service.name() == format!("{NAME}_traefik")) {
-        return Ok(Some(own.clone()));
-    }
+
     let has_ports = |service: &&Service| {
         ports::held(service).any(|port| {
             port.protocol() == Protocol::Tcp && [80, 443].contains(&port.published_port)
         })
     };
-    services.iter().find(has_ports).map_or(Ok(None), |other| Err(Failure::Invalid(format!("service {} publishes port 80 or 443; remove that port, or if it is a Traefik, give it the \
+    services.iter().find(has_ports).map_or(Ok(()), |other| Err(Failure::Invalid(format!("service {} publishes port 80 or 443; remove that port, or if it is a Traefik, give it the \
  certificates as in docs/guides/https.md", other.name()))))
 }
 
@@ -133,18 +178,14 @@ impl StackOptions {
         } else {
             &self.constraint
         };
-        // Only managers can list services.
-        let reads_labels = constraints.iter().any(|text| text.replace(' ', "") == ON_MANAGERS);
+
         let quoted = |value: serde_json::Value| value.to_string().replace('$', "$$");
-        let file = format!(
+        format!(
             include_str!("proxy.yaml.in"),
             name = NAME,
             folder = PROXY_FOLDER,
             image = quoted(json!(self.image.as_deref().unwrap_or(DEFAULT_IMAGE))),
             constraints = quoted(json!(constraints))
-        );
-        file.split_inclusive('\n')
-            .filter(|line| reads_labels || !line.ends_with("# for traefik.* labels\n"))
-            .collect()
+        )
     }
 }

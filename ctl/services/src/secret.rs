@@ -51,7 +51,7 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Inspect(inspect) => {
             stored::inspect_with_pretty(inspect, payload::secret, session).await
         }
-        Command::Rm(remove) => stored::remove::<Secret>(&remove.names, false, session).await,
+        Command::Rm(remove) => remove.run::<Secret>(session).await,
     }
 }
 

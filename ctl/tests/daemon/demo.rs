@@ -68,6 +68,7 @@ fn dry_runs_say_what_would_happen_and_change_nothing() {
         ["service rm db", "Would remove service db (1 running); volume data stays"],
         ["stack rm shop", "Would remove service"],
         ["stack rm edge", "Warning: shared cannot be removed while service proxy uses it"],
+        ["network rm unused", "Would remove network unused"],
         ["network prune", "Would remove network unused"],
     ] {
         let printed = text(&daemon.run(&format!("skep {command} --dry-run")));

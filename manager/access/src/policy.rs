@@ -267,6 +267,10 @@ impl Policy {
         })
     }
 
+    pub fn has_exactly(&self, needed: &Exception) -> bool {
+        self.0.contains(needed)
+    }
+
     pub fn shares(&self, kind: Kind, name: &str) -> bool {
         self.allows(&Exception::Shared(kind, name.to_owned()))
     }

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use skep_objects::{containers::reporter, node::is_lost};
 use skep_proto::skep::{AcmeAccount, SiteCertificate};
 use skep_resources::Typed as _;
 use skep_store::{Event, Watcher};
@@ -24,7 +25,12 @@ pub async fn next(mut watcher: Watcher, service_ids: &BTreeSet<String>) {
         Event::Resource(change) => change.object().is_some_and(|resource| {
             [AcmeAccount::KIND, SiteCertificate::KIND].contains(&&*resource.kind)
         }),
-        _ => true,
+        Event::Node(change) => {
+            let [old, new] = [&change.old, &change.new]
+                .map(|node| node.as_ref().map(|node| (is_lost(node), reporter(node))));
+            old != new
+        }
+        _ => false,
     };
     while watcher.next().await.is_ok_and(|commit| !commit.events.iter().any(matters)) {}
 }

@@ -30,14 +30,12 @@ use crate::{
     traefik,
 };
 
-/// A daemon that has restarted answers challenges again within this time.
-const REPEAT_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Enough for the largest file on a slow line.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// Certificates expire without a change in the store.
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
+/// The clock may be set while the loop waits for the next expiry.
+const WAIT_SECONDS_MAX: i64 = 3600;
 
 /// What the nodes should have.
 #[derive(Default)]
@@ -50,6 +48,8 @@ struct Plan {
     nodes: BTreeMap<String, ProxyNode>,
     /// The services whose tasks it was made from.
     service_ids: BTreeSet<String>,
+    /// The time until a certificate expires, which can change the file.
+    valid_for: Duration,
 }
 
 #[derive(Default)]
@@ -92,7 +92,7 @@ pub async fn run(https: &Https) {
             });
         }
         changes::pause(began).await;
-        let _ = timeout(EXPIRY_INTERVAL, changes::next(watcher, &plan.service_ids)).await;
+        let _ = timeout(plan.valid_for, changes::next(watcher, &plan.service_ids)).await;
     }
 }
 
@@ -122,18 +122,17 @@ fn plan(tables: &Tables, now: i64) -> Plan {
             .extend(container_id(task).filter(|_| is_running(task)).map(str::to_owned));
     }
     let file = traefik::file(&sites, now);
+    let left =
+        sites.records.values().filter_map(|record| Some(record.issued.as_ref()?.not_after - now));
+    let seconds = left.filter(|left| *left > 0).fold(WAIT_SECONDS_MAX, i64::min);
     Plan {
+        valid_for: Duration::from_secs(seconds.unsigned_abs()),
         digest: digest(&SHA256, &file).as_ref().to_vec().into(),
         file: file.into(),
         // The file would lack a certificate that the proxies are serving.
         obstacle: sites.unreadable.first().cloned(),
         nodes,
-        service_ids: sites
-            .proxies
-            .iter()
-            .chain(sites.owners.values())
-            .map(|service| service.id.clone())
-            .collect(),
+        service_ids: sites.services.iter().map(|service| service.id.clone()).collect(),
     }
 }
 
@@ -159,12 +158,12 @@ async fn keep_current(proxies: Arc<Proxies>, id: String, mut plans: watch::Recei
             warn!(
                 failing = "updates of proxies",
                 subject = node.hostname,
-                problem,
-                "cannot update a proxy"
+                "{}",
+                problem.as_deref().unwrap_or_default()
             );
             quiet_since = Instant::now();
         }
-        let delay = if problem.is_some() { RETRY_DELAY } else { REPEAT_INTERVAL };
+        let delay = if problem.is_some() { RETRY_DELAY } else { proxies.repeat_interval };
         let runs_proxy = !node.container_ids.is_empty();
         let challenges =
             if runs_proxy && problem.is_none() { challenges } else { Challenges::new() };

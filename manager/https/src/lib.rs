@@ -15,6 +15,7 @@ mod changes;
 mod delivery;
 mod error;
 pub mod listing;
+mod obstacles;
 mod order;
 mod pem;
 mod proxies;
@@ -56,7 +57,8 @@ impl Https {
         }
     }
 
-    /// Runs the leader's loops. Never returns; safe to drop: the next leader continues from the store.
+    /// Runs the leader's loops. Never returns; safe to drop: the next leader continues from the
+    /// store.
     pub async fn run(self) {
         tokio::join!(renewals::run(&self), delivery::run(&self));
     }

@@ -2,21 +2,22 @@
 
 use std::collections::BTreeSet;
 
-use skep_objects::{containers::is_running, https, labels, names, service::networks};
+use skep_objects::{https, labels, names};
 use skep_proto::{
     skep::{
         CertificateSource as Source, CertificateSummary, IssuedCertificate,
         ListCertificatesRequest, SiteCertificate, certificate_summary::Status,
     },
-    swarmkit::{Network, Service, ServiceSpec},
+    swarmkit::{Service, ServiceSpec},
 };
 use skep_resources::https as stored;
-use skep_store::{Object as _, Tables};
+use skep_store::Tables;
 
 use crate::{
+    obstacles::{proxy_obstacle, route_obstacle},
     requests::RECORDS_MAX,
     schedule::{self, DAY, lifetime},
-    sites::{Sites, container},
+    sites::Sites,
     time_text,
 };
 
@@ -83,7 +84,15 @@ fn summary(
         summary.service_name = names::service(service).to_owned();
         let problem =
             proxy_obstacle(sites).or_else(|| route_obstacle(sites, service.spec.as_ref()?));
-        summary.route_problems.extend(problem.filter(|own| !summary.problems.contains(own)));
+        summary.problems.retain(|own| Some(own) != problem.as_ref());
+        summary.route_problems.extend(problem);
+        if let Some(other) = sites.standbys.get(name) {
+            summary.problems.push(format!(
+                "the requests go to {}, and none to {}, which has the name too",
+                summary.service_name,
+                names::service(other)
+            ));
+        }
     }
     Some(summary)
 }
@@ -159,51 +168,6 @@ pub(crate) fn order_obstacle(sites: &Sites<'_>) -> Option<String> {
     })
 }
 
-fn proxy_obstacle(sites: &Sites<'_>) -> Option<String> {
-    let Some(proxy) = sites.proxies.first() else {
-        return Some("the swarm has no proxy; run 'skep proxy enable --email ADDRESS'".into());
-    };
-    (!sites.proxy_tasks().any(is_running)).then(|| {
-        format!("no proxy is running; see 'skep service explain {}'", names::service(proxy))
-    })
-}
-
-fn route_obstacle(sites: &Sites<'_>, spec: &ServiceSpec) -> Option<String> {
-    if !https::is_routed(spec) {
-        let mut options = sites
-            .proxies
-            .iter()
-            .filter_map(|proxy| container(proxy.spec.as_ref()?.task.as_deref()))
-            .flat_map(|own| &own.args);
-        let is_ignored = labels::text(spec, "traefik.enable").is_none()
-            && options
-                .any(|option| option.to_ascii_lowercase().ends_with("exposedbydefault=false"));
-        return is_ignored.then(|| "the service has its own Traefik router, so Skep adds no route; set traefik.enable=true, or \
- remove the router's labels".into());
-    }
-    let mut own = spec.task.iter().flat_map(|task| &task.networks).chain(&spec.networks);
-    if own.any(|network| sites.proxies_on(&network.target) > 0) {
-        return None;
-    }
-    let name = |proxy: &&Service| {
-        Some(
-            sites
-                .tables
-                .get_text::<Network>(&networks(proxy).first()?.target)?
-                .name()?
-                .into_owned(),
-        )
-    };
-    Some(match sites.proxies.iter().find_map(name) {
-        Some(name) => {
-            format!("the service is on no network of the proxy; add it to the network {name}")
-        }
-        None => {
-            "the proxy is on no network; attach it and the service to one overlay network".into()
-        }
-    })
-}
-
 /// What would keep requests from a service with this spec.
 pub fn warnings(tables: &Tables, spec: &ServiceSpec) -> Option<String> {
     labels::text(spec, labels::HTTPS)?;
@@ -211,9 +175,14 @@ pub fn warnings(tables: &Tables, spec: &ServiceSpec) -> Option<String> {
     proxy_obstacle(&sites).or_else(|| route_obstacle(&sites, spec))
 }
 
-/// The names of a service's label that an older service has too.
+/// The names of a service's label whose requests go to another service.
 pub fn conflicts(tables: &Tables, service: &Service) -> Vec<String> {
-    let own = service.spec.as_ref().map(https::sites).unwrap_or_default();
+    let own = service
+        .spec
+        .as_ref()
+        .filter(|spec| https::is_routed(spec))
+        .map(https::sites)
+        .unwrap_or_default();
     if own.is_empty() {
         return Vec::new();
     }

@@ -16,6 +16,7 @@ use crate::{
     pem,
     requests::modify,
     schedule,
+    sites::Sites,
 };
 
 /// Some CAs need minutes. An order that takes longer is continued after a backoff.
@@ -37,10 +38,12 @@ pub async fn run(https: &Https, account: &AcmeAccount, mut record: SiteCertifica
     match timeout(ORDER_TIMEOUT, ordered).await.unwrap_or_else(timed_out) {
         Ok(issued) => {
             info!(name = record.name, serial = issued.serial, "a certificate was issued");
+            let has_service = record.source() == Source::Uploaded
+                && Sites::of(&https.store.view()).owners.contains_key(&record.name);
             let store = |own: &mut SiteCertificate| {
                 schedule::note_certificate(own, issued);
                 if own.source() == Source::Uploaded {
-                    own.set_source(Source::Adopted);
+                    own.set_source(if has_service { Source::Ordered } else { Source::Adopted });
                 }
             };
             modify(&https.store, &record, store).await.map(drop)

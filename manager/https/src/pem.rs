@@ -71,6 +71,9 @@ fn chain_of(text: &str, key: &PrivateKeyDer<'_>) -> Result<Vec<CertificateDer<'s
             chain.push(der);
         }
     }
+    if chain.is_empty() {
+        return Err(invalid("there is only a key; also name the certificate's file"));
+    }
     let leaf = chain
         .iter()
         .position(|der| CertifiedKey::new(vec![der.clone()], signer.clone()).keys_match().is_ok());

@@ -19,6 +19,8 @@ use crate::{
     sites::{Sites, is_relevant},
 };
 
+/// A daemon that has restarted answers challenges again within this time.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(2);
 /// The CA may ask any proxy. A node that is away for longer than this delays no order.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// A node needs 2 s to find that a task does not answer.
@@ -51,6 +53,8 @@ pub struct Delivered {
 
 pub struct Proxies {
     pub nodes: Arc<dyn Nodes>,
+    /// How often a node gets its command although nothing has changed.
+    pub repeat_interval: Duration,
     pub challenges: watch::Sender<Challenges>,
     /// By the ID of the daemon.
     pub delivered: watch::Sender<BTreeMap<String, Delivered>>,
@@ -72,7 +76,12 @@ impl Drop for Published<'_> {
 
 impl Proxies {
     pub fn new(nodes: Arc<dyn Nodes>) -> Proxies {
-        Proxies { nodes, challenges: Default::default(), delivered: Default::default() }
+        Proxies {
+            nodes,
+            repeat_interval: REPEAT_INTERVAL,
+            challenges: Default::default(),
+            delivered: Default::default(),
+        }
     }
 
     pub fn add(&self, token: &str, answer: &str) -> Published<'_> {

@@ -25,10 +25,8 @@ use crate::{
 
 /// Jobs of one kind at a time. Checks that wait for a timeout then delay no order.
 const JOBS_MAX: usize = 32;
-/// Seconds between the checks of a name whose first order waits for them.
-const FIRST_CHECK_INTERVAL: i64 = 2;
-/// Seconds between the checks of a name whose order has failed.
-const CHECK_INTERVAL: i64 = MINUTE;
+/// Seconds for which a check counts before an order.
+const CHECK_LIFETIME: i64 = MINUTE;
 const WRITE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -138,18 +136,14 @@ impl Renewals<'_> {
         let order_at = schedule::order_at(record);
         // A check comes before each order, to explain it if it fails.
         let is_checked = !record.order_key.is_empty()
-            || checked_at + CHECK_INTERVAL > order_at.max(record.created_at);
+            || checked_at + CHECK_LIFETIME > order_at.max(record.created_at);
         let order = (order_at, if is_checked { Job::Order } else { Job::Check });
         if order_at <= now {
             return Some(order);
         }
-        let interval = if now < record.created_at + CHECK_DELAY {
-            FIRST_CHECK_INTERVAL
-        } else {
-            CHECK_INTERVAL
-        };
+
         let is_failing = record.failures > 0 || !record.check_problem.is_empty();
-        let check = is_failing.then_some((checked_at + interval, Job::Check));
+        let check = is_failing.then_some((checked_at + check_interval(record, now), Job::Check));
         let window =
             crate::sites::is_valid(record, now).then_some((record.window_check_at, Job::AskWindow));
         [Some(order), check, window].into_iter().flatten().min()
@@ -171,6 +165,16 @@ record.name
         if self.running.remove(&name) == Some(Job::Check) {
             self.checked_at.insert(name, self.https.now());
         }
+    }
+}
+
+/// The seconds between the checks of a failing name. They grow as it gets less likely that
+/// somebody is waiting.
+fn check_interval(record: &SiteCertificate, now: i64) -> i64 {
+    match record.failures {
+        _ if now < record.created_at + CHECK_DELAY => 2,
+        0..=3 => MINUTE,
+        _ => 10 * MINUTE,
     }
 }
 

@@ -75,6 +75,15 @@ pub fn import(tx: &mut Tx, request: &ImportCertificateRequest) -> Result<Certifi
             change.warnings.push(format!("skipped: {name} has a newer certificate"));
             continue;
         }
+        if let Some(old) =
+            record.issued.as_ref().filter(|old| old.chain != issued.chain && now < old.not_after)
+        {
+            change.warnings.push(format!(
+                "this replaces the certificate of {name} from {}, valid until {}",
+                bare(&old.issuer),
+                time_text(old.not_after)
+            ));
+        }
         let is_renewed = request.is_adopted && !name.starts_with('*');
         if !is_renewed {
             change.warnings.push(format!(

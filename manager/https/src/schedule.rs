@@ -12,7 +12,8 @@ pub const DAY: i64 = 24 * HOUR;
 const HOURLY_ATTEMPTS_MAX: usize = 4;
 /// The delays after the first failures. The last one repeats.
 const BACKOFF: [i64; 4] = [MINUTE, 10 * MINUTE, 100 * MINUTE, DAY];
-/// How long a failed check delays the first order. Behind NAT it fails although the CA gets through.
+/// How long a failed check delays the first order. Behind NAT it fails although the CA gets
+/// through.
 pub const CHECK_DELAY: i64 = MINUTE;
 /// After this many failures, a check that passes again no longer ends the backoff.
 const EARLY_RETRIES_MAX: u32 = 50;
@@ -109,7 +110,8 @@ pub fn note_window(record: &mut SiteCertificate, window: Option<Window>, now: i6
     else {
         return;
     };
-    // Serial numbers are random, so this spreads the renewals, and each leader chooses the same time.
+    // Serial numbers are random, so this spreads the renewals, and each leader chooses the same
+    // time.
     let digits = issued.serial.get(issued.serial.len().saturating_sub(8)..).unwrap_or_default();
     let offset = i64::from_str_radix(digits, 16).unwrap_or(0) % (times.end - times.start);
     record.renew_at = renewal_time(issued, times.start + offset);

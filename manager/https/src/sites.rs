@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use skep_objects::{
+    containers::is_running,
     https::{self, is_proxy},
     service::is_job,
-    task::{is_on_lost_node, is_on_worker},
+    task::{is_on_lost_node, is_on_worker, is_wanted},
 };
 use skep_proto::{
     skep::{CertificateSource as Source, SiteCertificate},
@@ -17,7 +18,11 @@ use skep_store::{By, Tables};
 pub struct Sites<'t> {
     pub tables: &'t Tables,
     pub proxies: Vec<&'t Service>,
-    /// The service of each name. If several have it, the oldest.
+    /// The proxies, and all services with names.
+    pub services: Vec<&'t Service>,
+    /// For a name that several services have, one that gets no requests.
+    pub standbys: BTreeMap<String, &'t Service>,
+    /// The service of each name. If several have it, the oldest that is running.
     pub owners: BTreeMap<String, &'t Service>,
     pub records: BTreeMap<String, SiteCertificate>,
     pub unreadable: Vec<ReadError>,
@@ -31,21 +36,35 @@ impl<'t> Sites<'t> {
                 .map(|service| &**service)
                 .filter(|service| is_relevant(service)),
         );
-        services.sort_by_key(|service| {
-            service.meta.and_then(|meta| meta.created_at).map(|at| (at.seconds, at.nanos))
+        services.sort_by_cached_key(|service| {
+            let created_at = service.meta.and_then(|meta| meta.created_at).unwrap_or_default();
+            (
+                !service.spec.as_ref().is_some_and(https::is_routed),
+                !is_serving(tables, service),
+                created_at.seconds,
+                created_at.nanos,
+            )
         });
         let proxies =
             services.iter().copied().filter(|service| is_proxy_service(tables, service)).collect();
         let mut sites = Sites {
             tables,
             proxies,
+            services: services.clone(),
+            standbys: BTreeMap::new(),
             owners: BTreeMap::new(),
             records: BTreeMap::new(),
             unreadable: Vec::new(),
         };
         for service in &services {
             for site in service.spec.iter().flat_map(https::sites) {
-                sites.owners.entry(site.name).or_insert(service);
+                let owner = sites.owners.entry(site.name.clone()).or_insert(service);
+                if owner.id != service.id
+                    && is_serving(tables, service)
+                    && service.spec.as_ref().is_some_and(https::is_routed)
+                {
+                    sites.standbys.insert(site.name, service);
+                }
             }
         }
         for service in &services {
@@ -102,6 +121,10 @@ impl<'t> Sites<'t> {
         };
         record.is_requested || is_wanted && self.wildcard(&record.name, now).is_none()
     }
+}
+
+fn is_serving(tables: &Tables, service: &Service) -> bool {
+    tasks(tables, service).any(|task| is_running(task) && is_wanted(task))
 }
 
 pub fn is_valid(record: &SiteCertificate, now: i64) -> bool {

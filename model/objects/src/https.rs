@@ -115,6 +115,12 @@ pub fn resolver_names(spec: &ServiceSpec) -> Vec<(String, &str)> {
     routers.flatten().take(NAMES_MAX).collect()
 }
 
+/// The names in the rules of all Traefik routers of the service.
+pub fn router_names(spec: &ServiceSpec) -> impl Iterator<Item = String> {
+    let rules = router_labels(spec).filter(|(key, _)| key.ends_with(".rule"));
+    rules.filter_map(|(_, rule)| traefik_rule::hosts(rule)).flatten().flat_map(host_name)
+}
+
 /// The labels of HTTP routers, with keys such as `web.rule`. Traefik reads them without case.
 fn router_labels(spec: &ServiceSpec) -> impl Iterator<Item = (String, &str)> {
     const PREFIX: &str = "traefik.http.routers.";

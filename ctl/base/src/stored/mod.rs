@@ -1,5 +1,6 @@
 //! Shared implementation of `ls`, `inspect` and `rm`.
 
+mod removal_preview;
 pub mod rows;
 
 use serde_json::Value;
@@ -48,9 +49,23 @@ pub struct Inspection {
 /// Remove objects
 #[derive(Debug, clap::Args)]
 pub struct Remove {
+    /// Show what would be removed, and fail for what a service uses
+    #[arg(long)]
+    pub dry_run: bool,
     /// IDs, ID prefixes or names
     #[arg(required = true, add = NameArg::OF_GROUP)]
     pub names: Vec<String>,
+}
+
+impl Remove {
+    /// Removes secrets, configs or networks.
+    pub async fn run<S: Stored>(&self, session: Session) -> Result<(), Failure> {
+        if self.dry_run {
+            removal_preview::print::<S>(&self.names, session).await
+        } else {
+            remove::<S>(&self.names, false, session).await
+        }
+    }
 }
 
 /// A kind of object that can be listed and inspected.

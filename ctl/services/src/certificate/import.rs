@@ -4,11 +4,12 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
     input,
     session::Session,
+    stored::all_done,
 };
 use skep_ctl_operations::dry_run::DryRun;
 use skep_proto::skep::ImportCertificateRequest;
 
-use super::{acme_json, outcome, warn};
+use super::{acme_json, warn};
 
 /// An `acme.json` with the most certificates that a swarm can have.
 const FILE_BYTES_MAX: u64 = 64 << 20;
@@ -63,7 +64,7 @@ impl Import {
                 Err(status) => return Err(Failure::call("import the certificate")(status)),
             }
         }
-        outcome(failures)
+        all_done(failures)
     }
 }
 

@@ -64,11 +64,3 @@ fn name_argument(text: &str) -> Result<String, Infallible> {
 fn warn(texts: &[String]) {
     texts.iter().for_each(|text| eprintln!("Warning: {}", one_line(text)));
 }
-
-fn outcome(mut failures: Vec<Failure>) -> Result<(), Failure> {
-    if failures.len() > 1 {
-        Err(Failure::Several(failures))
-    } else {
-        failures.pop().map_or(Ok(()), Err)
-    }
-}

@@ -3,6 +3,7 @@
 use skep_ctl_base::{
     errors::{Failure, one_line},
     session::Session,
+    stored::all_done,
 };
 use skep_ctl_operations::dry_run::DryRun;
 use skep_proto::skep::RemoveCertificateRequest;
@@ -42,6 +43,6 @@ impl Remove {
                     .push(Failure::call(format!("remove certificate {}", one_line(&name)))(status)),
             }
         }
-        super::outcome(failures)
+        all_done(failures)
     }
 }

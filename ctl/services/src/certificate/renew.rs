@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use skep_ctl_base::{
     errors::{Failure, one_line},
     session::Session,
+    stored::all_done,
 };
 use skep_proto::skep::{
     CertificateSource as Source, CertificateSummary, RenewCertificateRequest,
@@ -20,6 +21,7 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);
 /// Order certificates now, and wait for them
 ///
 /// Skep renews certificates by itself. Use this after you have corrected the cause of a failure.
+/// If you name an uploaded certificate, an ordered one replaces it.
 #[derive(Debug, clap::Args)]
 pub struct Renew {
     /// All names that are in use, except those with uploaded certificates
@@ -54,7 +56,7 @@ impl Renew {
             }
         }
         failures.extend(wait(&mut session, open).await?);
-        super::outcome(failures)
+        all_done(failures)
     }
 }
 

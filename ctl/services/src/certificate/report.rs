@@ -37,6 +37,12 @@ pub async fn of_stack(connection: &Connection, stack: &str, wait: &WaitOptions) 
     .await;
 }
 
+/// Warns of each name whose requests do not reach its service.
+pub async fn of_routes(connection: &Connection) {
+    let all = list(connection, Default::default()).await.unwrap_or_default().certificates;
+    all.iter().filter(|own| !own.route_problems.is_empty()).for_each(|own| warn(&[own.sentence()]));
+}
+
 async fn print(connection: &Connection, mut request: ListCertificatesRequest, wait: &WaitOptions) {
     if !wait.is_detached() {
         tokio::select! {

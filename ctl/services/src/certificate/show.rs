@@ -5,11 +5,12 @@ use skep_ctl_base::{
     errors::Failure,
     output::{Column, InspectOptions, ListOptions, column, without_empty_last},
     session::Session,
+    stored::all_done,
 };
 use skep_proto::skep::{CertificateSummary, ListCertificatesRequest};
 use skep_shapes::time::timestamp;
 
-use super::{list, named, outcome, warn};
+use super::{list, named, warn};
 
 const COLUMNS: &[Column] = &[
     column("Name", "NAME"),
@@ -52,7 +53,7 @@ impl Inspect {
         let request = ListCertificatesRequest { checks_ports: true, ..named(&self.names) };
         let found = list(&session.connection, request).await?.certificates;
         session.output.inspect(&Vec::from_iter(found.iter().map(details)), &self.options)?;
-        outcome(missing(&self.names, &found))
+        all_done(missing(&self.names, &found))
     }
 }
 

@@ -62,10 +62,10 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
 
 impl Removal {
     async fn run(self, session: Session) -> Result<(), Failure> {
-        if !self.force {
+        if !self.force && !self.remove.dry_run {
             self.confirm(&session).await?;
         }
-        let removed = stored::remove::<Network>(&self.remove.names, false, session).await;
+        let removed = self.remove.run::<Network>(session).await;
         match removed {
             Err(failure) if self.force => failure.without_missing(),
             removed => removed,

@@ -12,7 +12,9 @@ use skep_ctl_operations::{
     task::{Names, name, query::list},
 };
 use skep_objects::{
+    https::is_proxy,
     sticky::is_sticky_in,
+    task::is_alive,
     volumes::{Mounted, of_task},
 };
 use skep_proto::{
@@ -33,13 +35,24 @@ pub struct LeavingTask {
     pub pinned_volume: Option<String>,
 }
 
-/// The tasks that a drain of these nodes replaces elsewhere.
+/// The tasks that a drain of these nodes replaces elsewhere. Warns of the proxies that it stops.
 pub async fn leaving_tasks(
     connection: &Connection,
     nodes: &[Node],
 ) -> Result<Vec<LeavingTask>, Failure> {
+    leaving_tasks_if(connection, nodes, |_| true).await
+}
+
+/// The same for a change that stops only some tasks.
+pub async fn leaving_tasks_if(
+    connection: &Connection,
+    nodes: &[Node],
+    stops: impl Fn(&Task) -> bool,
+) -> Result<Vec<LeavingTask>, Failure> {
     let node_ids = nodes.iter().map(|node| node.id.clone()).collect();
     let mut tasks = list(connection, Filters { node_ids, ..Filters::default() }).await?;
+    tasks.retain(stops);
+    warn_about_proxies(&tasks, nodes);
     // Tasks of global services have no slot, and only stop.
     tasks.retain(|task| task.slot > 0 && task.desired_state <= TaskState::Running as i32);
     if tasks.is_empty() {
@@ -67,6 +80,18 @@ pub async fn leaving_tasks(
     let mut leaving: Vec<_> = tasks.iter().map(leaving).collect();
     leaving.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(leaving)
+}
+
+fn warn_about_proxies(tasks: &[Task], nodes: &[Node]) {
+    let proxies = Vec::from_iter(
+        tasks.iter().filter(|task| is_alive(task) && is_proxy(task.spec.as_deref())),
+    );
+    for node in nodes.iter().filter(|node| proxies.iter().any(|task| task.node_id == node.id)) {
+        eprintln!(
+            "Warning: the proxy on {} stops, so host names that point only there go offline",
+            one_line(node.name())
+        );
+    }
 }
 
 /// The IDs of the sticky services.

@@ -16,7 +16,7 @@ use skep_proto::swarmkit::{
     Node, NodeSpec, Service, Task, list_tasks_request::Filters, node_spec::Availability,
 };
 
-use super::left_behind::{leaving_tasks, warn_about_data};
+use super::left_behind::{leaving_tasks_if, warn_about_data};
 
 const UNCHECKED: &str = "Note: a dry run does not check whether the managers would accept this.";
 
@@ -55,11 +55,10 @@ pub async fn change(
         let spec = node.spec.get_or_insert_default();
         edit(spec);
         node.role = spec.desired_role;
-        let stopped =
-            stopped_tasks(connection, &node, |task| must_leave(task, &node, &services)).await?;
+        let stops = |task: &Task| must_leave(task, &node, &services);
+        let stopped = stopped_tasks(connection, &node, stops).await?;
         output.line(summary(&stopped, &node))?;
-        let mut leaving = leaving_tasks(connection, &[node]).await?;
-        leaving.retain(|task| stopped.contains(&task.name));
+        let leaving = leaving_tasks_if(connection, std::slice::from_ref(&node), stops).await?;
         warn_about_data(&leaving);
     }
     eprintln!("{UNCHECKED}");

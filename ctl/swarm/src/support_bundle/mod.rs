@@ -78,7 +78,7 @@ impl SupportBundle {
         written.map_err(|reason| {
             Failure::Invalid(format!("cannot write {}: {reason}", self.file.display()))
         })?;
-        let text = "Check that it has nothing that its readers must not see.";
+        let text = "Check it for confidential data before you share it.";
         Output::stdout().line(format!("{} is written. {text}", self.file.display()))
     }
 

@@ -40,6 +40,6 @@ impl Checker<'_> {
                 self.proxy_label(key, value)?;
             }
         }
-        skep_objects::https::sites(spec).iter().try_for_each(|site| self.host(&site.name))
+        self.host_names(spec)
     }
 }

@@ -5,6 +5,7 @@
 //! field that it lacks.
 
 mod container;
+mod host_names;
 mod image;
 mod labels;
 mod mounts;

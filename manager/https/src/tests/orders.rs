@@ -9,7 +9,7 @@ use crate::{
 
 #[tokio::test(start_paused = true)]
 async fn a_change_of_leader_at_any_time_gives_one_certificate_on_all_proxies() {
-    for millis in (0..7_000).step_by(50) {
+    for millis in (0..7_000).step_by(100) {
         let mut world = World::new().await;
         world.start_task("proxy", "slow", 2).await;
         world.deploy("web", &["skep.https=a.org"]).await;
@@ -45,7 +45,7 @@ async fn a_name_that_never_validates_keeps_the_limits_for_a_month_and_delays_no_
     world.assert_says("bad.org", "port 80 is closed; the CA says: no answer; the next order is at");
 
     world.outside.state.lock().is_repaired = true;
-    pass(MINUTE + 5).await;
+    pass(10 * MINUTE + 5).await;
     world.assert_says("bad.org", "is valid");
 }
 

@@ -44,9 +44,13 @@ async fn routes_follow_a_corrected_port_a_canary_and_draining() {
 
     world.deploy("newer", &["skep.https=a.org"]).await;
     world.start_task("newer", "inner", 7).await;
-    assert_eq!(servers(&world).await, ["5:81"]);
-    world.remove("web").await;
-    assert_eq!(servers(&world).await, ["7:80"]);
+    assert_eq!(servers(&world).await, ["7:80"], "the older service is stopping");
+    world.start_task("web", "inner", 8).await;
+    assert_eq!(servers(&world).await, ["8:82"]);
+    world.assert_says("a.org", "the requests go to web, and none to newer");
+
+    world.remove("proxy").await;
+    assert!(world.list()[0].route_problems[0].contains("no proxy"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -65,4 +69,5 @@ async fn own_routers_get_certificates_and_no_route_around_their_middlewares() {
     assert_eq!(Vec::from_iter(world.list().into_iter().map(|own| own.name)), ["a.org", "b.org"]);
     assert_eq!(world.served_chains().await.len(), 2);
     assert!(world.file().await["http"]["routers"]["skep-a_org"].is_null());
+    world.assert_says("a.org", "also set traefik.http.services.NAME.loadbalancer.server.port");
 }

@@ -90,10 +90,13 @@ impl World {
     /// Ends the loops wherever they are, and starts them without their memory.
     pub fn change_leader(&mut self) {
         let outside = &self.outside;
+        // These daemons never restart, and a month has a million repetitions.
+        let proxies =
+            Proxies { repeat_interval: Duration::from_secs(3600), ..Proxies::new(outside.clone()) };
         let https = Https {
             store: self.store.clone(),
             clock: outside.clock.clone(),
-            proxies: Arc::new(Proxies::new(outside.clone())),
+            proxies: Arc::new(proxies),
             authority: outside.clone(),
         };
         self.leader = Some(AbortOnDropHandle::new(tokio::spawn(https.run())));

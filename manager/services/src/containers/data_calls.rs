@@ -73,5 +73,5 @@ impl Links {
 }
 
 fn no_answer() -> Status {
-    Status::unavailable("skepd there does not answer; check the node and its network")
+    Status::unavailable("skepd there does not answer; check that it runs, and its network")
 }

@@ -16,7 +16,7 @@ struct ByName {
 
 /// Adds the metrics.
 pub fn register(registry: &mut Registry, tables: &Tables, now: i64) {
-    let [expiry, failing] = [
+    let [expiry, failing, unrouted] = [
         (
             "skep_https_certificate_expiry_seconds",
             "When the certificate of a host name expires, in seconds since 1970",
@@ -25,6 +25,7 @@ pub fn register(registry: &mut Registry, tables: &Tables, now: i64) {
             "skep_https_certificate_failing",
             "1 while a host name gets no certificate, or its certificate is not replaced in time",
         ),
+        ("skep_https_route_failing", "1 while a host name lacks a proxy or a route"),
     ]
     .map(|(name, help)| {
         let family = Family::<ByName, Gauge>::default();
@@ -38,6 +39,7 @@ pub fn register(registry: &mut Registry, tables: &Tables, now: i64) {
             Status::Expiring | Status::Expired | Status::Failed => true,
         };
         let labels = ByName { name: summary.name };
+        unrouted.get_or_create(&labels).set((!summary.route_problems.is_empty()).into());
         failing.get_or_create(&labels).set(is_failing.into());
         if let Some(issued) = summary.issued {
             expiry.get_or_create(&labels).set(issued.not_after);

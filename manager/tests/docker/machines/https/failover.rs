@@ -65,6 +65,15 @@ async fn no_request_fails_through_renewals_killed_leaders_updates_and_restarts()
     third.start_skepd(&[]);
     assert_eq!(lab.wait_for(third, SHOP, 200), lab.wait_for(first, SHOP, 200));
     assert_eq!(lab.orders(), orders);
+
+    // A proxy also starts and gets its file on a worker.
+    first.sh("SKEP_RESOLVE_IMAGE=never skep proxy enable --constraint node.platform.os==linux");
+    first.sh(&format!("skep node demote {}", third.host().name()));
+    third.sh_until("docker info -f '{{.Swarm.ControlAvailable}}'", "false");
+    third.sh(
+        "rm skep/proxy/skep.yaml; unset DOCKER_HOST; docker kill $(docker ps -qf name=traefik)",
+    );
+    lab.wait_for(third, SHOP, 200);
 }
 
 /// Kills the leader as soon as the CA has got this request of an order.

@@ -46,6 +46,11 @@ async fn what_is_missing_is_explained_and_a_restore_orders_nothing() {
     machine.sh_until("ls skep/proxy", "skep.yaml");
     assert_eq!(lab.wait_for(machine, "shop.example.org", 200), certificate);
     assert_eq!(lab.orders(), orders);
+
+    machine.sh(&format!("skep proxy config | grep {TRAEFIK} && skep service update -d --env-add A=1 skep-proxy_traefik"));
+    machine.refuses("skep proxy enable", 1, "would discard");
+    machine.sh("skep proxy disable");
+    machine.refuses("skep doctor", 4, "but the swarm has no proxy");
 }
 
 fn check_rights(machine: &Machine) {
@@ -58,6 +63,12 @@ fn check_rights(machine: &Machine) {
     machine.refuses(&create, 1, "skep stack allow blog host=shop.example.org");
     machine.sh("skep stack allow blog 'host=*.example.org'");
     machine.refuses(&create, 1, "belongs to another service");
+    let router = "-l 'traefik.http.routers.blog.rule=Host(`shop.example.org`)'";
+    machine.refuses(
+        &create.replace("--https SHOP.example.org", router),
+        1,
+        "another stack has the host name",
+    );
     machine.sh(&create.replace("SHOP", "blog"));
     assert_eq!(machine.sh(&format!("{ci} certificate ls --quiet")), "blog.example.org");
     machine.refuses(&format!("{ci} certificate rm blog.example.org"), 1, "lacks the permission");

@@ -1,0 +1,97 @@
+//! What keeps requests from reaching a service.
+
+use skep_objects::{containers::is_running, https, names, service::networks};
+use skep_proto::{
+    pairing::{is_managers_engine, mounts_docker_socket},
+    swarmkit::{Network, Node, NodeRole, Service, ServiceSpec},
+};
+use skep_store::Object as _;
+
+use crate::sites::{Sites, container};
+
+pub fn proxy_obstacle(sites: &Sites<'_>) -> Option<String> {
+    let Some(proxy) = sites.proxies.first() else {
+        return Some("the swarm has no proxy; run 'skep proxy enable --email ADDRESS'".into());
+    };
+    (!sites.proxy_tasks().any(is_running)).then(|| {
+        format!("no proxy is running; see 'skep service explain {}'", names::service(proxy))
+    })
+}
+
+pub fn route_obstacle(sites: &Sites<'_>, spec: &ServiceSpec) -> Option<String> {
+    if https::is_routed(spec) {
+        return missing_network(sites, spec);
+    }
+    proxy_on_worker(sites)
+        .or_else(|| {
+            let advice = missing_label(sites, spec)?;
+            Some(format!("the service has its own Traefik router, so Skep adds no route; {advice}"))
+        })
+        .or_else(|| {
+            missing_network(sites, spec)
+                .filter(|_| !has_label(spec, ".server.url") && !has_label(spec, ".service"))
+        })
+}
+
+fn missing_network(sites: &Sites<'_>, spec: &ServiceSpec) -> Option<String> {
+    let mut own = spec.task.iter().flat_map(|task| &task.networks).chain(&spec.networks);
+    if own.any(|network| sites.proxies_on(&network.target) > 0) {
+        return None;
+    }
+    let name = |proxy: &&Service| {
+        Some(
+            sites
+                .tables
+                .get_text::<Network>(&networks(proxy).first()?.target)?
+                .name()?
+                .into_owned(),
+        )
+    };
+    Some(match sites.proxies.iter().find_map(name) {
+        Some(name) => {
+            format!("the service is on no network of the proxy; add it to the network {name}")
+        }
+        None => {
+            "the proxy is on no network; attach it and the service to one overlay network".into()
+        }
+    })
+}
+
+fn proxy_on_worker(sites: &Sites<'_>) -> Option<String> {
+    let readers =
+        sites.proxy_tasks().filter(|task| task.spec.as_deref().is_some_and(mounts_docker_socket));
+    let mut nodes = readers.filter_map(|task| sites.tables.get_text::<Node>(&task.node_id));
+    let worker =
+        nodes.find(|node| !is_managers_engine(node) && node.role() != NodeRole::Manager)?;
+    Some(format!(
+        "the proxy on the worker {} cannot read the service's traefik.* labels; run proxies only on managers",
+        names::hostname(worker)
+    ))
+}
+
+/// Traefik skips a service that lacks one of these, and says so only in its log.
+fn missing_label(sites: &Sites<'_>, spec: &ServiceSpec) -> Option<String> {
+    let containers =
+        sites.proxies.iter().filter_map(|proxy| container(proxy.spec.as_ref()?.task.as_deref()));
+    let needs_enable = containers
+        .flat_map(|own| &own.args)
+        .any(|option| option.to_ascii_lowercase().ends_with("exposedbydefault=false"));
+    let labels = [
+        ("traefik.enable=true", needs_enable && !has_label(spec, "traefik.enable")),
+        ("traefik.http.routers.NAME.rule", !has_label(spec, ".rule")),
+        (
+            "traefik.http.services.NAME.loadbalancer.server.port",
+            !has_label(spec, ".server.port") && !has_label(spec, ".server.url"),
+        ),
+    ];
+    let missing = Vec::from_iter(
+        labels.iter().filter_map(|(label, is_missing)| is_missing.then_some(*label)),
+    );
+    (!missing.is_empty()).then(|| format!("also set {}", missing.join(" and ")))
+}
+
+fn has_label(spec: &ServiceSpec, end: &str) -> bool {
+    let keys = spec.annotations.iter().flat_map(|own| own.labels.keys());
+    keys.map(|key| key.to_ascii_lowercase())
+        .any(|key| key.starts_with("traefik.") && key.ends_with(end))
+}

@@ -8,7 +8,6 @@ mod certificates;
 mod clocks;
 mod connections;
 mod failures;
-mod https;
 mod machines;
 mod managers;
 mod networks;
@@ -79,7 +78,7 @@ const CHECKS: &[Check] = &[
     workloads::autoscaling,
     workloads::specs,
     volumes::volumes,
-    https::host_names,
+    workloads::host_names,
     socket_mounts::sockets,
     access::admin_sockets,
     access::withdrawn_exceptions,

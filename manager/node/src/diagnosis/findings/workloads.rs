@@ -50,6 +50,11 @@ pub fn sticky_slots(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 /// Reports canary updates that wait for an operator.
+pub fn host_names(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(tables) = facts.tables else { return Vec::new() };
+    skep_services::https::findings(tables, facts.now, LISTED_MAX)
+}
+
 pub fn canaries(facts: &Facts<'_>) -> Vec<Finding> {
     of_services(facts, |tables, service| {
         let (name, message) = (names::service(service), step_message(service)?);

@@ -113,6 +113,7 @@ async fn every_served_metric_is_documented() {
         include_str!("../node/src/metrics.rs"),
         include_str!("../services/src/workloads/metrics.rs"),
         include_str!("../services/src/usage/metrics.rs"),
+        include_str!("../services/src/https/metrics.rs"),
         include_str!("../services/src/volumes/metrics.rs")
     );
     let stale: Vec<_> = documented

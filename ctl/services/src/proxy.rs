@@ -70,10 +70,10 @@ pub struct Config {
 #[derive(Debug, clap::Args)]
 struct StackOptions {
     /// Run a proxy on each node that meets this [default: node.role==manager]
-    #[arg(long, value_name = "CONSTRAINT")]
+    #[arg(long, help_heading = "Proxy", value_name = "CONSTRAINT")]
     constraint: Vec<String>,
     /// Image of Traefik 3 [default: traefik:v3.7]
-    #[arg(long, value_name = "IMAGE")]
+    #[arg(long, help_heading = "Proxy", value_name = "IMAGE")]
     image: Option<String>,
 }
 

@@ -49,12 +49,13 @@ pub fn sticky_slots(facts: &Facts<'_>) -> Vec<Finding> {
     tables.all::<Task>().filter_map(finding).take(LISTED_MAX).collect()
 }
 
-/// Reports canary updates that wait for an operator.
+/// Reports host names that lack a certificate or a route.
 pub fn host_names(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     skep_services::https::findings(tables, facts.now, LISTED_MAX)
 }
 
+/// Reports canary updates that wait for an operator.
 pub fn canaries(facts: &Facts<'_>) -> Vec<Finding> {
     of_services(facts, |tables, service| {
         let (name, message) = (names::service(service), step_message(service)?);

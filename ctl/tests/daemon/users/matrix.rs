@@ -39,7 +39,7 @@ const WEAKEST: [(Role, &str); 6] = [
         Role::Viewer,
         "GetSecret ListSecrets GetConfig ListConfigs ListResources WaitDeployment Diagnose ListMoves Usage GetRaftStatus Explain \
         WatchSummaries GetPolicy ListRevisions ListRuns ListContainers GetUsage GetUsageHistory ListLocalVolumes \
-         ListVolumeOperations",
+         ListVolumeOperations ListCertificates",
     ),
     (Role::LogReader, "SubscribeLogs GetStream"),
     (Role::Debugger, "Exec Copy Forward"),
@@ -59,7 +59,7 @@ const FOR_ANYBODY: &str = "GetSignInOptions GetSignInUrl GetDeviceCode SignIn";
 const FOR_EVERY_USER: &str = "RecordSignIn SignOut GetIdentity";
 
 /// These answer for a foreign object, with nothing.
-const FILTERED: &str = "ListMoves Usage";
+const FILTERED: &str = "ListCertificates ListMoves Usage";
 
 /// Some of what the paired engine would answer.
 const ENGINE_ROUTES: [(&str, &str); 5] = [

@@ -16,7 +16,11 @@ use skep_client::containers::FrameReceiver;
 use skep_docker::server::engine::{Engine, get};
 use skep_objects::https::{CHALLENGE_ADDRESS, PROXY_FOLDER};
 use skep_proto::skep::ProxyCommand;
-use tokio::{sync::Mutex, task::spawn_blocking, time::sleep};
+use tokio::{
+    sync::Mutex,
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 use tracing::warn;
@@ -42,7 +46,7 @@ pub struct Proxy {
 struct State {
     /// By the ID of the container.
     listeners: BTreeMap<String, AbortOnDropHandle<()>>,
-    has_recent_command: bool,
+    last_command_at: Option<Instant>,
 }
 
 impl Proxy {
@@ -63,9 +67,9 @@ impl Proxy {
         loop {
             sleep(IDLE_INTERVAL).await;
             let mut state = self.state.lock().await;
-            if !std::mem::take(&mut state.has_recent_command)
+            if state.last_command_at.is_none_or(|at| at.elapsed() >= IDLE_INTERVAL)
                 && self.file.exists()
-                && self.is_unused().await
+                && self.is_unused(&state).await
             {
                 state.listeners.clear();
                 if let Err(status) = self.with_file(ProxyFile::remove).await {
@@ -96,7 +100,7 @@ impl Proxy {
             }
         }
         let mut state = self.state.lock().await;
-        state.has_recent_command = true;
+        state.last_command_at = Some(Instant::now());
         self.challenges.add(challenges);
         if !self.with_file(move |file| file.update(&file_digest, &content)).await? {
             return Err(Status::not_found("the node has another file"));
@@ -143,8 +147,11 @@ impl Proxy {
         Ok(container)
     }
 
-    async fn is_unused(&self) -> bool {
-        matches!(self.ask("/containers/json").await, Ok(Value::Array(running)) if !running.iter().any(is_proxy))
+    /// After a reboot, the proxy is stopped, and a stock or older leader would not send the file
+    /// again. So stopped containers count too, until a leader has sent a command.
+    async fn is_unused(&self, state: &State) -> bool {
+        let path = format!("/containers/json?all={}", state.last_command_at.is_none());
+        matches!(self.ask(&path).await, Ok(Value::Array(listed)) if !listed.iter().any(is_proxy))
     }
 
     async fn ask(&self, path: &str) -> Result<Value, Status> {

@@ -1,5 +1,4 @@
-//! The file for Traefik's file provider. It has only fields that Traefik 2.4 knows, and of users'
-//! text only validated host names.
+//! The file for Traefik's file provider. Of users' text, it has only validated host names.
 
 use std::collections::BTreeMap;
 

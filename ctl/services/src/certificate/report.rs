@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{POLL_INTERVAL, list, warn};
 
-/// Let's Encrypt needs about 10 s.
+/// An order that takes longer continues without the command.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(45);
 
 pub async fn of_service(connection: &Connection, service: &Service, wait: &WaitOptions) {

@@ -34,8 +34,8 @@
 //! use skep_raft::*;
 //! use tokio::sync::watch;
 //!
-//! /// Counts entries. The program below waits for the count, and for the epoch that proposals
-//! need. struct Counter {
+//! /// Counts entries. The program waits for the count, and for the epoch that proposals need.
+//! struct Counter {
 //!     count: watch::Sender<u64>,
 //!     epoch: watch::Sender<Option<Epoch>>,
 //! }

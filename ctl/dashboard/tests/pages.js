@@ -180,11 +180,11 @@ async function timeRange(page) {
   await page.getByText('No events in this period.').waitFor();
 }
 
-/** Simulated workers report no usage, so the page gets the history from here. @param {Page} page */
+/** The workers' usage is plotted. Known samples then check the axes. @param {Page} page */
 async function usage(page) {
   const id = skep('service', 'inspect', '--format={{.ID}}', 'web').trim();
   await visit(page, `/services/${id}`);
-  await page.getByText('No samples yet.').waitFor();
+  await page.locator('.usage-plots').waitFor();
   const point = (/** @type {number} */ age) => ({
     Time: new Date(Date.now() - age * 10_000).toISOString(),
     NanoCPUs: 3e8 + 1e7 * (age % 7),

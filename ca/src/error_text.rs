@@ -9,6 +9,14 @@ pub fn chain(error: &(dyn Error + 'static)) -> String {
     with_causes(error.to_string(), error.source())
 }
 
+/// The innermost cause of an error.
+pub fn cause(mut error: &(dyn Error + 'static)) -> String {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    error.to_string()
+}
+
 /// The text of a failed call: a manager's answer, or why there is none. A broken connection alone
 /// is a "transport error".
 pub fn of_call(status: &Status) -> String {

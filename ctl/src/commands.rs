@@ -11,8 +11,8 @@ use skep_ctl_services::{
     certificate, config, container, proxy, secret, service, stack, stats, task,
 };
 use skep_ctl_swarm::{
-    audit, docker_context, doctor, events, info, network, node, raft, status, support_bundle,
-    swarm, user, version, volume,
+    audit, docker_context, doctor, events, info, network, node, notify, raft, status,
+    support_bundle, swarm, user, version, volume,
 };
 use skep_ctl_takeover as takeover;
 use skep_proto::skep::GetStatusRequest;
@@ -118,6 +118,9 @@ enum Command {
     /// Manage the HTTPS certificates of services
     #[command(subcommand)]
     Certificate(certificate::Command),
+    /// Send problems to a chat room, a phone or a webhook
+    #[command(subcommand)]
+    Notify(notify::Command),
     /// Replace the managers of a running Docker Swarm, or restore them
     #[command(subcommand)]
     Takeover(takeover::Command),
@@ -253,6 +256,7 @@ async fn execute(command: Command, session: Session) -> Result<(), Failure> {
         Command::Backup(command) => backup::run(command, session).await,
         Command::Proxy(command) => proxy::run(command, session).await,
         Command::Certificate(command) => certificate::run(command, session).await,
+        Command::Notify(command) => notify::run(command, session).await,
         Command::Raft(command) => raft::run(command, session).await,
         Command::Events(events) => events.run(session).await,
         Command::User(command) => user::run(command, session).await,

@@ -108,8 +108,8 @@ impl Dashboard {
         let behind_proxy =
             if self.url.is_some() { format!(" (listening on {address})") } else { String::new() };
         let channel = connection.channel();
-        let skep = Skep::with_user_runner(move |words, user| {
-            Ok(run_command(&connection.on_behalf_of(&user), words))
+        let skep = Skep::with_upload_runner(move |words, uploads, user| {
+            Ok(run_command(&connection.on_behalf_of(&user), words, uploads))
         });
         let options = Options { access, hosts, read_only: self.read_only, skep };
         let dashboard = skep_dashboard::Dashboard::start(channel, options);
@@ -165,11 +165,11 @@ fn shown(address: SocketAddr) -> SocketAddr {
 }
 
 /// Runs the command of a page on this thread, over the dashboard's connection.
-fn run_command(connection: &Connection, words: Vec<String>) -> Printed {
+fn run_command(connection: &Connection, words: Vec<String>, uploads: console::Uploads) -> Printed {
     // The option keeps SKEP_TIMEOUT from being read again.
     let timeout = format!("--timeout={}ms", connection.timeout().as_millis());
     let words = ["skep".to_owned(), timeout].into_iter().chain(words).map(Into::into);
-    let (code, captured) = console::capture(|| match command_line::parse(words) {
+    let (code, captured) = console::capture_with(uploads, || match command_line::parse(words) {
         Ok(arguments) => command_line::block_on(commands::run_on(arguments, connection.clone())),
         Err(error) => {
             eprint!("{error}");

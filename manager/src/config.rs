@@ -37,6 +37,7 @@ pub fn from_options(options: &DaemonOptions) -> anyhow::Result<Config> {
         unlock_key_file: options.unlock_key_file.clone(),
         force_new_cluster: options.force_new_cluster,
         engine: EngineHandle::default(),
+        backups: Default::default(),
     })
 }
 

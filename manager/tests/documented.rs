@@ -80,6 +80,7 @@ async fn every_served_metric_is_documented() {
         unlock_key_file: None,
         force_new_cluster: false,
         engine: Default::default(),
+        backups: Default::default(),
     };
     let shutdown = CancellationToken::new();
     let socket = control_socket::bind(&config.control).unwrap();

@@ -53,6 +53,8 @@ redacted! {
     skep::SignInResponse { name; token }
     skep::VolumeCommand { action, name, transfer_id, image; registry_auth }
     skep::AcmeAccount { directory, email, profile, url; key }
+    skep::AddReceiverRequest { name, format; url }
+    skep::NotificationReceiver { name, format; url }
     skep::SiteCertificate { name, issued, renew_at, order_url, failures, error; order_key }
     skep::IssuedCertificate { names, serial, not_after; key }
     skep::SetAcmeAccountRequest { email, directory, profile, binding_id; binding_key }

@@ -23,4 +23,4 @@ pub use error::{Error, Note};
 pub use forms::port;
 pub use objects::{Condition, Dependency, Objects, Service};
 pub use project::Project;
-pub use source::{Source, load};
+pub use source::{Source, load, load_uploaded};

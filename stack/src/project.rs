@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use crate::{
     Error, Note, Objects, objects,
-    source::{Resolved, Variables},
+    source::{FileSystem, Resolved, Variables},
     tree::{Node, to_yaml},
 };
 
@@ -17,6 +17,7 @@ pub struct Project {
     /// its env files.
     pub(crate) resolved: Result<HashMap<String, Resolved>, Error>,
     pub(crate) unused_profiles: Vec<String>,
+    pub(crate) file_system: FileSystem,
 }
 
 impl Project {

@@ -17,6 +17,8 @@ use crate::backend::Backend;
 
 /// The most data in a frame.
 pub const CHUNK_BYTES: usize = 64 << 10;
+/// An exec always has keys that detach. The default would hold back Ctrl-P, which shells need.
+pub const DETACH_KEYS: &str = "ctrl-@,ctrl-_,ctrl-@,ctrl-_";
 /// Frames that wait for the connection.
 const QUEUED_FRAMES: usize = 4;
 /// The largest response that is read whole.

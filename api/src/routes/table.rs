@@ -87,7 +87,7 @@ pub(super) const SERVICES: &[Service] = &[
         ..service("skep.v1.Deployments", LEADER_FOR_CLIENTS)
     },
     Service {
-        exceptions: &[("Diagnose", CLIENTS_ONLY)],
+        exceptions: &[("Diagnose", CLIENTS_ONLY), ("ListServiceHealth", CLIENTS_ONLY)],
         ..service("skep.v1.Diagnosis", ANY_MANAGER)
     },
     service("skep.v1.FormerMembers", NODES_ONLY),
@@ -107,6 +107,7 @@ pub(super) const SERVICES: &[Service] = &[
         ..service("skep.v1.Networks", LEADER_FOR_CLIENTS)
     },
     service("skep.v1.NodeLinks", NODES_ONLY),
+    Service { repeatable: &["List*"], ..service("skep.v1.Notifications", LEADER_FOR_CLIENTS) },
     Service { repeatable: &["Pair"], ..service("skep.v1.Pairing", LEADER) },
     Service {
         // Followers ask the leader for the part of the status that only it knows.

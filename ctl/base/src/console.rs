@@ -7,8 +7,11 @@
 
 use std::{
     cell::RefCell,
+    collections::BTreeMap,
     io::{self, IsTerminal as _, Write},
 };
+
+use bytes::Bytes;
 
 /// Like `std::eprint!`, but [`capture`] collects the text.
 #[macro_export]
@@ -29,6 +32,9 @@ macro_rules! eprintln {
     };
 }
 
+/// The files that a browser has sent with a command, by name.
+pub type Uploads = BTreeMap<String, Bytes>;
+
 /// The output of a command.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Captured {
@@ -38,6 +44,7 @@ pub struct Captured {
 
 thread_local! {
     static CAPTURED: RefCell<Option<Captured>> = const { RefCell::new(None) };
+    static UPLOADS: RefCell<Uploads> = const { RefCell::new(Uploads::new()) };
 }
 
 /// Runs `command`, and returns what it wrote on this thread.
@@ -45,6 +52,19 @@ pub fn capture<T>(command: impl FnOnce() -> T) -> (T, Captured) {
     CAPTURED.set(Some(Captured::default()));
     let result = command();
     (result, CAPTURED.take().unwrap_or_default())
+}
+
+/// Like [`capture`], for a command that reads files.
+pub fn capture_with<T>(uploads: Uploads, command: impl FnOnce() -> T) -> (T, Captured) {
+    UPLOADS.set(uploads);
+    let result = capture(command);
+    UPLOADS.take();
+    result
+}
+
+/// The only files that a captured command may name. `None` for other commands.
+pub fn uploads() -> Option<Uploads> {
+    is_captured().then(|| UPLOADS.with_borrow(Clone::clone))
 }
 
 /// Whether the command runs in a server, for one of its clients.

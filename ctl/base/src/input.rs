@@ -44,6 +44,14 @@ pub fn text(path: &Path) -> Result<Zeroizing<String>, Failure> {
         .map_err(|source| no_text(&name_of(&file), source))
 }
 
+/// Like [`text`], for a file of the program's own settings, which the dashboard reads too.
+pub fn settings(path: &Path) -> Result<Zeroizing<String>, Failure> {
+    let bytes = File::open(path).map_err(TextError::from).and_then(skep_input::read);
+    bytes
+        .and_then(|bytes| skep_input::decode(&bytes))
+        .map_err(|source| no_text(&path.to_string_lossy(), source))
+}
+
 /// The PEM in a file of any usual encoding. Its bytes are kept where they can be: join tokens carry
 /// a digest of them.
 pub fn pem(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
@@ -54,12 +62,14 @@ pub fn pem(path: &Path) -> Result<Zeroizing<Vec<u8>>, Failure> {
 }
 
 fn open(file: &str) -> Result<Box<dyn Read>, Failure> {
+    let failed = |source| Failure::Input { what: name_of(file), source };
+    if let Some(mut uploads) = crate::console::uploads() {
+        let upload = uploads.remove(file).ok_or_else(|| failed(io::ErrorKind::NotFound.into()))?;
+        return Ok(Box::new(io::Cursor::new(upload)));
+    }
     Ok(match file {
         "-" => Box::new(io::stdin().lock()),
-        path => {
-            let failed = |source| Failure::Input { what: name_of(file), source };
-            Box::new(File::open(path).map_err(failed)?)
-        }
+        path => Box::new(File::open(path).map_err(failed)?),
     })
 }
 

@@ -203,7 +203,8 @@ impl Sessions {
     }
 }
 
-fn token() -> Zeroizing<String> {
+/// A new random secret.
+pub fn token() -> Zeroizing<String> {
     let mut bytes = Zeroizing::new([0; TOKEN_BYTES]);
     rand::fill(&mut *bytes).expect("the system has random bytes");
     Zeroizing::new(BASE64_URL_SAFE_NO_PAD.encode(*bytes))

@@ -9,6 +9,7 @@
 #![forbid(unsafe_code)]
 
 mod access;
+mod allowed;
 mod assets;
 mod command;
 mod deprecated;
@@ -18,9 +19,10 @@ mod logs;
 mod reply;
 mod routes;
 mod sign_in;
+mod terminal;
 mod user;
 
 pub use access::{Access, Password, PasswordError};
-pub use command::{Printed, RunError, Skep};
+pub use command::{Printed, RunError, Skep, Uploads};
 pub use guard::{Hosts, PublicUrl};
 pub use routes::{Dashboard, Options};

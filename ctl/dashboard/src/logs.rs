@@ -80,5 +80,7 @@ fn line(message: &LogMessage) -> serde_json::Value {
         Output::Stdout | Output::Unknown => "out",
     };
     let text = String::from_utf8_lossy(&message.data);
+    // Without the escape sequences for colours.
+    let text = anstream::adapter::strip_str(&text).to_string();
     json!([at, task, kind, text.trim_end_matches(['\n', '\r'])])
 }

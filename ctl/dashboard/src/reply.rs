@@ -17,6 +17,8 @@ use tokio::sync::Semaphore;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refusal(pub StatusCode, pub &'static str);
 
+pub const READ_ONLY: Refusal = Refusal(StatusCode::FORBIDDEN, "this dashboard is read-only");
+
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
         (self.0, Json(json!({ "error": self.1 }))).into_response()

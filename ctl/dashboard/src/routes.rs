@@ -3,7 +3,7 @@
 //! Nothing changes by a GET. Each request passes `guard` first; what is below `/api/` also needs a
 //! session, which is a cookie.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use axum::{
     Extension, Json, Router,
@@ -11,6 +11,7 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::{get, post},
 };
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use futures::StreamExt as _;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use serde::Deserialize;
@@ -21,18 +22,22 @@ use tower::ServiceExt as _;
 
 use crate::{
     access::{Access, Sessions},
+    allowed::{Verdict, verdict},
     assets,
-    command::{Skep, Verdict, verdict},
+    command::{Skep, Uploads},
     guard::{self, Hosts},
     live::Live,
     logs,
-    reply::{Refusal, event_stream},
+    reply::{READ_ONLY, Refusal, event_stream},
     sign_in::{self, Browser},
+    terminal::{self, Terminals},
 };
 
 /// The largest body of a request.
 const BODY_BYTES_MAX: usize = 64 << 10;
-/// Streams at once, of changes and logs together.
+/// The same for a command with its files, which only a session can send.
+const COMMAND_BYTES_MAX: usize = 8 << 20;
+/// Streams at once, of changes, logs and terminals together.
 const STREAMS_MAX: usize = 256;
 
 /// The dashboard's configuration.
@@ -57,6 +62,7 @@ pub struct Inner {
     skep: Skep,
     /// Permits for streams.
     pub streams: Arc<Semaphore>,
+    pub terminals: Terminals,
     _tasks: JoinSet<()>,
 }
 
@@ -84,6 +90,7 @@ impl Dashboard {
             read_only: options.read_only,
             skep: options.skep,
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+            terminals: Terminals::default(),
             _tasks: tasks,
         });
         let router = Router::new()
@@ -94,7 +101,9 @@ impl Dashboard {
             .route("/api/session/provider", post(sign_in::begin))
             .route("/api/live", get(changes))
             .route("/api/logs", get(logs::follow))
-            .route("/api/run", post(run))
+            .route("/api/run", post(run).layer(DefaultBodyLimit::max(COMMAND_BYTES_MAX)))
+            .route("/api/terminal", post(terminal::open))
+            .route("/api/terminal/input", post(terminal::input))
             .route("/api/{*rest}", get(unknown).post(unknown))
             .route("/web/{*name}", get(asset))
             // Each page has a path of its own, and all are made of the same file.
@@ -166,23 +175,39 @@ async fn changes(
     )
 }
 
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Command {
+    Words(Vec<String>),
+    /// The contents are in Base64.
+    WithFiles {
+        words: Vec<String>,
+        files: BTreeMap<String, String>,
+    },
+}
+
 async fn run(
     State(context): State<Context>,
     Extension(browser): Extension<Browser>,
-    Json(words): Json<Vec<String>>,
+    Json(command): Json<Command>,
 ) -> Response {
+    let (words, files) = match command {
+        Command::Words(words) => (words, BTreeMap::new()),
+        Command::WithFiles { words, files } => (words, files),
+    };
+    let decoded = |(name, content)| Some((name, BASE64_STANDARD.decode(content).ok()?.into()));
+    let Some(uploads) = files.into_iter().map(decoded).collect::<Option<Uploads>>() else {
+        return Refusal(StatusCode::BAD_REQUEST, "a file is not in Base64").into_response();
+    };
     match verdict(&words) {
         Verdict::Refused => {
             let why = "pages cannot run this command; run it in a terminal";
             return Refusal(StatusCode::FORBIDDEN, why).into_response();
         }
-        Verdict::Changes if context.read_only => {
-            let why = "this dashboard is read-only";
-            return Refusal(StatusCode::FORBIDDEN, why).into_response();
-        }
+        Verdict::Changes if context.read_only => return READ_ONLY.into_response(),
         Verdict::Changes | Verdict::Reads => {}
     }
-    match context.skep.run_for(words, browser.on_behalf_of()).await {
+    match context.skep.run_for(words, uploads, browser.on_behalf_of()).await {
         Ok(printed) => Json(printed).into_response(),
         Err(error) => {
             (StatusCode::INTERNAL_SERVER_ERROR, Json(json!({ "error": error.to_string() })))

@@ -27,6 +27,8 @@ export const PATHS = [
   '/secrets',
   '/configs',
   '/managers',
+  '/backups',
+  '/users',
   '/events',
   '/logs',
 ];
@@ -51,6 +53,34 @@ export async function open(context) {
 export async function visit(page, path) {
   await page.goto(new URL(path, link).href);
   await page.locator('main h1').waitFor();
+}
+
+/**
+ * Presses an action, fills its fields in, and returns its window when it shows the dry run.
+ * @param {Page} page
+ * @param {string | RegExp} name
+ * @param {Record<string, string>} [values]
+ */
+export async function review(page, name, values = {}) {
+  await page.locator('main').getByRole('button', { name, exact: true }).first().click();
+  const dialog = page.getByRole('dialog');
+  for (const [label, value] of Object.entries(values))
+    await dialog
+      .getByLabel(new RegExp(`^${label}`))
+      .first()
+      .fill(value);
+  if (Object.keys(values).length) await dialog.getByRole('button', { name: 'Review' }).click();
+  await dialog.locator('.printed').waitFor();
+  return dialog;
+}
+
+/** Runs the action of a window. @param {import('playwright-core').Locator} dialog */
+export async function confirm(dialog) {
+  await dialog.locator('[type=submit]', { hasNotText: 'Review' }).click();
+  await dialog.locator('[type=submit]').waitFor({ state: 'detached' });
+  // It stays open for new warnings.
+  await dialog.page().keyboard.press('Escape');
+  await dialog.waitFor({ state: 'detached' });
 }
 
 export function launch() {
@@ -79,6 +109,8 @@ export async function inBrowser(use) {
     await use(page, browser);
   } catch (error) {
     console.error(complaints.join('\n'));
+    for (const page of browser.contexts().flatMap((context) => context.pages()))
+      console.error((await page.innerText('body')).slice(-3_000));
     throw error;
   } finally {
     await browser.close();

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 
-import { PATHS, axe, complaints, inBrowser, link, open, skep, visit } from './browser.js';
+import { PATHS, axe, complaints, confirm, inBrowser, link, open, review, skep, visit } from './browser.js';
 
 /** @import {BrowserContext, Page} from 'playwright-core' */
 
@@ -17,12 +17,9 @@ const MARKUP = '<img src=x onerror=alert(1)>"\'&amp;\u202e';
  * @param {Record<string, string>} [values]
  */
 async function act(page, name, command, values = {}) {
-  await page.locator('.heading').getByRole('button', { name, exact: true }).click();
-  const dialog = page.getByRole('dialog');
-  for (const [label, value] of Object.entries(values)) await dialog.getByLabel(label).fill(value);
+  const dialog = await review(page, name, values);
   await dialog.getByText(command, { exact: true }).waitFor();
-  await dialog.getByRole('button', { name, exact: true }).click();
-  await dialog.waitFor({ state: 'detached' });
+  await confirm(dialog);
 }
 
 /** @param {Page} page */
@@ -42,6 +39,8 @@ async function serviceLife(page) {
   skep('service', 'scale', '--detach', 'web=4');
   await state.filter({ hasText: 'running, 4/4' }).waitFor();
 
+  // An unchanged image is not sent, since the field lacks its digest.
+  await act(page, 'Update', 'skep service update --detach web');
   await act(page, 'Update', 'skep service update --detach --image=sim:fail web', { Image: 'sim:fail' });
   await page.locator('.heading .status.bad').waitFor();
   await page.getByRole('heading', { name: 'Why' }).waitFor();
@@ -92,6 +91,55 @@ async function deployment(page) {
   await page.getByRole('dialog').getByRole('button', { name: 'Cancel deployment' }).click();
   await page.getByText('it was cancelled').waitFor();
   skep('stack', 'rm', 'waiting');
+}
+
+/** @param {Page} page */
+async function editors(page) {
+  for (const kind of ['secret', 'config']) {
+    await visit(page, `/${kind}s`);
+    await page.getByRole('button', { name: `Create ${kind}` }).click();
+    const dialog = page.getByRole('dialog');
+    await dialog.getByLabel('Name').fill('key');
+    const buffer = Buffer.from('\ufefffirst é', 'utf16le');
+    await dialog.getByLabel('Upload').setInputFiles({ name: 'key.txt', mimeType: 'text/plain', buffer });
+    await confirm(dialog);
+    skep('service', 'update', '--detach', `--${kind}-add=source=key,target=/${kind}`, 'marked');
+    await confirm(await review(page, /^Edit/, { Content: 'second' }));
+    const { ContainerSpec: container } = JSON.parse(skep('service', 'inspect', '--format=json', 'marked')).Spec
+      .TaskTemplate;
+    assert.match(
+      JSON.stringify(container[kind === 'secret' ? 'Secrets' : 'Configs']),
+      new RegExp(`"/${kind}".*"key-v2"`),
+    );
+  }
+  assert.match(skep('config', 'inspect', '--pretty', 'key', 'key-v2'), /first é[^]*second/);
+  await visit(page, '/services/marked');
+  await confirm(await review(page, /^Edit limits/, { 'CPU limit': '0.25', 'Memory limit': '64M' }));
+  await page.getByText('0.25 CPU, 64 MiB').waitFor();
+  await visit(page, '/nodes/worker-3');
+  await confirm(await review(page, 'Edit labels', { Labels: 'zone=a,b' }));
+  await page.locator('.labels').getByText('zone=a,b').waitFor();
+}
+
+/** @param {Page} page */
+async function users(page) {
+  await visit(page, '/users');
+  const dialog = page.getByRole('dialog');
+  await page.getByRole('button', { name: 'Create user' }).click();
+  await dialog.getByLabel('Name').fill('ci');
+  await confirm(dialog);
+  await page.getByRole('button', { name: 'Grant role' }).click();
+  await confirm(dialog);
+  await page.getByRole('button', { name: 'Create token' }).click();
+  await dialog.getByRole('button', { name: 'Create token' }).click();
+  await dialog.getByText('SKEPTKN-1-').waitFor();
+  await dialog.getByRole('button', { name: 'Close' }).click();
+  for (const name of ['Revoke the role viewer', 'Revoke token']) {
+    await page.getByRole('button', { name }).click();
+    await confirm(dialog);
+  }
+  const user = JSON.parse(skep('user', 'inspect', '--format=json', 'ci'));
+  assert.deepEqual([user.Grants, user.Credentials], [[], []]);
 }
 
 /** Nobody is kept out by how a page is made. @param {BrowserContext} context @param {'light' | 'dark'} colorScheme */
@@ -224,6 +272,8 @@ await inBrowser(async (page, browser) => {
   await keyboard(page);
   await timeRange(page);
   await deployment(page);
+  await editors(page);
+  await users(page);
   assert.deepEqual(complaints, []);
   await failedLoad(page);
   // The check runs as a script in the page, which the policy forbids.

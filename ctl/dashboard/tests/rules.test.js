@@ -5,13 +5,18 @@ import { test } from 'node:test';
 
 // What the modules ask of a browser when they are loaded.
 Object.assign(globalThis, {
+  window: globalThis,
   addEventListener: () => {},
   location: { href: '', pathname: '/', search: '' },
   requestAnimationFrame: () => 0,
 });
 const { line } = await import('../web/command.js');
 const { differences } = await import('../web/difference.js');
-const { serviceHealth } = await import('../web/health.js');
+const { editable, pairChanges } = await import('../web/actions/action.js');
+const { decodeText } = await import('../web/files.js');
+const { withoutValues } = await import('../web/preview.js');
+const { access } = await import('../web/session.js');
+const { keyText, pasteText } = await import('../web/terminal-keys.js');
 const { connection } = await import('../web/live.js');
 const { problems } = await import('../web/problems.js');
 const { parseRange } = await import('../web/range.js');
@@ -53,20 +58,6 @@ const SERVICE = {
   ports: [],
   update: null,
 };
-/** A task of `s1` on `n1`. @param {number} slot @param {number} state @param {string} [message] @param {number} [at] */
-const task = (slot, state, message = '', at = Date.now()) => [
-  's1',
-  slot,
-  'n1',
-  state,
-  512,
-  at,
-  2,
-  'nginx:2',
-  0,
-  0,
-  message,
-];
 
 /** @param {Record<string, Record<string, any>>} rows */
 function fill(rows) {
@@ -104,36 +95,71 @@ test('rows come, change and go', () => {
   assert.equal(swarm.tables.node.size, 0);
 });
 
-test('a service is judged by its tasks', () => {
-  const long = Date.now() - 60_000;
-  for (const [tasks, update, expected] of /** @type {[any[], any, string][]} */ ([
-    [[task(1, 512), task(2, 512)], null, 'ok running'],
-    [[task(1, 512), task(2, 320)], null, 'busy starting'],
-    [[task(1, 512), task(2, 64, 'no suitable node')], null, 'busy starting'],
-    [[task(1, 512), task(2, 64, 'no suitable node', long)], null, 'bad tasks wait for a node'],
-    [[task(1, 512), task(2, 512)], { phase: 'updating', message: '' }, 'busy updating'],
-    [[task(1, 512), task(2, 512)], { phase: 'update paused', message: '' }, 'bad update paused'],
-  ])) {
+test('one crash is one problem with its remedies, and a service that starts is none', () => {
+  const finding = (/** @type {string} */ kind, /** @type {string} */ verb, id = 's1') => ({
+    kind,
+    is_problem: true,
+    what: kind,
+    advice: '',
+    commands: [['skep', 'service', verb, 'web']],
+    objects: [id],
+  });
+  const remedies = (/** @type {string[]} */ ...permissions) => {
+    access.permissions = permissions.map((permission) => [permission, '']);
     fill({
-      service: { s1: { ...SERVICE, name: 'web', update } },
-      task: Object.fromEntries(tasks.map((row, index) => [`t${index}`, row])),
+      service: { s1: { ...SERVICE, name: 'web' }, s2: { ...SERVICE, name: 'new' } },
+      health: {
+        all: [
+          { id: 's1', level: 'bad' },
+          { id: 's2', level: 'busy' },
+        ],
+      },
+      finding: {
+        all: [
+          finding('service-replicas', 'explain'),
+          finding('service-failures', 'logs'),
+          finding('service-update', 'rollback'),
+          finding('service-replicas', 'explain', 's2'),
+        ],
+      },
     });
-    const service = swarm.tables.service.get('s1');
-    assert.ok(service);
-    const { level, text } = serviceHealth(service);
-    assert.equal(`${level} ${text}`, expected);
-  }
+    assert.deepEqual(titles(), ['bad: Service-update']);
+    return problems()[0].remedies?.map(({ name }) => name);
+  };
+  assert.deepEqual(remedies('operate', 'logs'), ['Roll back', 'Logs', 'Details']);
+  assert.deepEqual(remedies('view'), ['Details']);
 });
 
-test('a task on a node that is down does not count as running', () => {
-  fill({
-    node: { n1: { ...NODE, name: 'n1', state: 'down' } },
-    service: { s1: { ...SERVICE, name: 'db', replicas: 1 } },
-    task: { t1: task(1, 512) },
-  });
-  const service = swarm.tables.service.get('s1');
-  assert.ok(service);
-  assert.deepEqual([serviceHealth(service).level, serviceHealth(service).running], ['bad', 0]);
+test('an editor changes only the lines that were edited', () => {
+  const before = editable(['A=1', 'B=x=y', 'C=3', 'PEM=a\nb', 'BARE']);
+  assert.deepEqual(pairChanges('env', before, before), []);
+  assert.deepEqual(pairChanges('env', before, '\n B=x=y\nC=4\n# A=1'), ['--env-rm=A', '--env-add=C=4']);
+});
+
+test('a dry run hides the values of variables', () => {
+  const field = '    ~ TaskTemplate.ContainerSpec.Env:';
+  assert.equal(withoutValues(`${field} A=old -> A=new\n+ Name: a=b`), `${field} A=••••••\n+ Name: a=b`);
+});
+
+test('an upload is text in any Unicode encoding, or is refused', () => {
+  for (const text of ['a: é', '\ufeffa: é']) {
+    for (const bytes of [Buffer.from(text), Buffer.from(text, 'utf16le'), Buffer.from(text, 'utf16le').swap16()])
+      assert.equal(decodeText(bytes), 'a: é');
+  }
+  assert.throws(() => decodeText(Buffer.from('a: é', 'latin1')), /Save it as UTF-8/);
+});
+
+test('keys are sent as a terminal sends them', () => {
+  assert.deepEqual(
+    [false, true].map((mode) => keyText({ key: 'ArrowUp' }, mode)),
+    ['\x1b[A', '\x1bOA'],
+  );
+  assert.deepEqual(
+    ['c', 'v', 'ArrowLeft'].map((key) => keyText({ key, ctrlKey: true }, false)),
+    ['\x03', '', '\x1b[1;5D'],
+  );
+  assert.equal(keyText({ key: '@', ctrlKey: true, altKey: true }, false), '');
+  assert.equal(pasteText('a\r\n\x1b[201~', true), '\x1b[200~a\r[201~\x1b[201~');
 });
 
 test('findings come first, and no hint says to scale a service with local data', () => {

@@ -8,7 +8,7 @@ import { writeFileSync } from 'node:fs';
 import { createServer, request } from 'node:http';
 import { createInterface } from 'node:readline';
 
-import { launch, open } from './browser.js';
+import { confirm, launch, open, review } from './browser.js';
 import { CLIENT_SECRET, idToken, newKey, signInAs, startProvider } from './provider.js';
 
 const started = [];
@@ -116,10 +116,7 @@ await alice.getByRole('link', { name: 'Swarm' }).click();
 await alice.getByRole('button', { name: 'Sign in with corp' }).click();
 await signInAs(alice, 'alice');
 await alice.getByRole('link', { name: 'shop_web' }).click();
-await alice.getByRole('button', { name: 'Scale', exact: true }).click();
-await alice.getByLabel('Replicas').fill('3');
-await alice.getByLabel('Replicas').press('Enter');
-await alice.locator('dialog').waitFor({ state: 'hidden' });
+await confirm(await review(alice, 'Scale', { Replicas: '3' }));
 assert.match(await root('service ls'), /shop_web .*\/3/);
 for (const name of ['Update', 'Remove'])
   assert.equal(await alice.getByRole('button', { name, exact: true }).count(), 0, name);

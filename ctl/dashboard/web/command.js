@@ -1,6 +1,8 @@
 // Runs commands of `skep`, and writes them as a person would type them.
 
+import { base64 } from './files.js';
 import { redraw } from './frame.js';
+import { post } from './session.js';
 
 /** @typedef {{code: number | null, out: string, err: string}} Printed */
 
@@ -8,7 +10,10 @@ import { redraw } from './frame.js';
  * A command for a shell.
  * @param {string[]} words
  */
-export const line = (words) => ['skep', ...words].map(quoted).join(' ');
+export const shellLine = (words) => words.map(quoted).join(' ');
+
+/** @param {string[]} words the arguments of `skep` */
+export const line = (words) => shellLine(['skep', ...words]);
 
 /** Its bytes, as shells escape them. @param {string} letter */
 const escaped = (letter) =>
@@ -25,15 +30,14 @@ function quoted(word) {
 
 /**
  * @param {string[]} words
+ * @param {Record<string, string | Uint8Array>} [contents] of the files that it names
  * @returns {Promise<Printed>}
  */
-export async function run(words) {
+export async function run(words, contents = {}) {
+  const files = Object.fromEntries(Object.entries(contents).map(([name, content]) => [name, base64(content)]));
   try {
-    const answer = await fetch('/api/run', {
-      method: 'POST',
-      headers: { 'content-type': 'application/json' },
-      body: JSON.stringify(words),
-    });
+    const answer = await post('/api/run', { words, files });
+    if (answer.status === 413) return { code: 1, out: '', err: 'The files are too large; use the command line.' };
     const result = await answer.json();
     return answer.ok ? result : { code: 1, out: '', err: result.error };
   } catch {

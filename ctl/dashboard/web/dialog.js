@@ -1,24 +1,109 @@
-// The window in which an action is looked at before it runs: its command, what it destroys, and what the command printed.
+// The window in which an action is reviewed before it runs: its command, its dry run and its warnings.
 
-/** @import {Action} from './actions.js' */
+/** @import {Action} from './actions/action.js' */
+/** @import {Printed} from './command.js' */
+/** @import {Form} from './fields.js' */
 
 import { line, run } from './command.js';
 import { h } from './dom.js';
+import { fieldViews } from './fields.js';
 import { redraw } from './frame.js';
 import { glyph, icon } from './icons.js';
+import { dryRun, hasFailed, printedView, warning, warningsOf, withoutValues } from './preview.js';
+import { go } from './route.js';
 
-/** @type {{action: Action, values: Record<string, string>, state: 'asks' | 'runs' | 'failed', printed: string} | null} */
+/**
+ * Only a reviewed command can be confirmed. `edits` counts the changes, so that the dry run of older values is dropped.
+ * @typedef {Form & {action: Action, state: 'edits' | 'checks' | 'reviewed' | 'runs' | 'done', edits: number,
+ *   printed: Printed | null, showsValues: boolean}} Dialog
+ */
+
+/** @type {Dialog | null} */
 let open = null;
-/** What the last command printed. @type {{text: string, at: number} | null} */
+
+/** The outcome of the last command. @type {{text: string, at: number} | null} */
 let notice = null;
+
 /** How long a notice stays. */
 const NOTICE_TIME = 6_000;
 
 /** @param {Action} action */
-export function openAction(action) {
-  const values = Object.fromEntries((action.fields ?? []).map((field) => [field.name, field.value]));
-  open = { action, values, state: 'asks', printed: '' };
+export async function openAction(action) {
+  /** @type {Dialog} */
+  const dialog = {
+    action,
+    values: Object.fromEntries((action.fields ?? []).map((field) => [field.name, field.value])),
+    uploads: {},
+    state: 'edits',
+    edits: 0,
+    printed: null,
+    showsValues: false,
+    changed(isComplete) {
+      dialog.edits += 1;
+      enter(dialog, previewOf(dialog) ? 'edits' : 'reviewed', null);
+      if (isComplete && isFilledIn(dialog)) review(dialog);
+    },
+    failed: (err) => enter(dialog, 'edits', { code: 1, out: '', err }),
+  };
+  try {
+    if (action.load) Object.assign(dialog.values, await action.load());
+    dialog.changed(!hasEditor(action));
+  } catch (error) {
+    dialog.failed(/** @type {Error} */ (error).message);
+  }
+  open = dialog;
+}
+
+/** @param {Dialog} dialog @param {Dialog['state']} state @param {Printed | null} printed */
+function enter(dialog, state, printed) {
+  Object.assign(dialog, { state, printed });
   redraw();
+}
+
+/** @param {Action} action */
+const hasEditor = (action) => action.fields?.some(({ type }) => type === 'lines' || type === 'document');
+/** @param {Dialog} dialog */
+const isFilledIn = ({ action, values }) =>
+  (action.fields ?? []).every(({ name, type, optional }) => optional || type === 'checkbox' || values[name].trim());
+/** @param {Dialog} dialog */
+const wordsOf = ({ action, values }) => action.words(trimmed(action, values));
+/** @param {Dialog} dialog */
+const filesOf = ({ action, values, uploads }) => ({ ...uploads, ...action.files?.(trimmed(action, values)) });
+/** @param {Dialog} dialog */
+const previewOf = (dialog) => dryRun(wordsOf(dialog)) ?? dialog.action.preview;
+
+/** Pasted names often have a space around them. @param {Action} action @param {Record<string, string>} values */
+const trimmed = (action, values) =>
+  Object.fromEntries(
+    (action.fields ?? []).map(({ name, type }) => [name, type === 'text' ? values[name].trim() : values[name]]),
+  );
+
+/** @param {Dialog} dialog */
+async function review(dialog) {
+  const [words, edits] = [previewOf(dialog), dialog.edits];
+  if (!words) return;
+  enter(dialog, 'checks', null);
+  const printed = await run(words, filesOf(dialog));
+  if (edits === dialog.edits)
+    enter(dialog, hasFailed(printed) && !dialog.action.preview ? 'edits' : 'reviewed', printed);
+}
+
+/** @param {Dialog} dialog */
+async function confirm(dialog) {
+  const { action, values, printed: preview } = dialog;
+  const words = wordsOf(dialog);
+  enter(dialog, 'runs', preview);
+  const printed = await run(words, filesOf(dialog));
+  const isNews = (/** @type {string} */ text) => !preview || !warningsOf(preview).includes(text);
+  const mustBeRead = hasFailed(printed) || action.showsOutput || warningsOf(printed).some(isNews);
+  // The window may have been closed meanwhile.
+  if (mustBeRead) open ??= dialog;
+  else if (open === dialog) open = null;
+  enter(dialog, hasFailed(printed) ? 'edits' : 'done', printed);
+  if (hasFailed(printed)) return;
+  notice = { text: `${action.title}: ${words.includes('--detach') ? 'requested' : 'done'}`, at: Date.now() };
+  setTimeout(redraw, NOTICE_TIME + 50);
+  if (action.next) go(action.next(trimmed(action, values)));
 }
 
 function close() {
@@ -26,24 +111,15 @@ function close() {
   redraw();
 }
 
+/** @param {Dialog} dialog */
+const needsReview = (dialog) => dialog.state === 'edits' && previewOf(dialog);
+
 /** @param {SubmitEvent} event */
-async function submit(event) {
+function submit(event) {
   event.preventDefault();
-  if (!open || open.state === 'runs') return;
-  const asked = open;
-  asked.state = 'runs';
-  redraw();
-  const { code, out, err } = await run(asked.action.words(asked.values));
-  if (code === 0) {
-    const said = (out || err).trim().split('\n').at(-1) ?? '';
-    notice = { text: `${asked.action.title}: ${/^[\w.-]*$/.test(said) ? 'done' : said}`, at: Date.now() };
-    setTimeout(redraw, NOTICE_TIME + 50);
-    if (open === asked) open = null;
-  } else {
-    asked.state = 'failed';
-    asked.printed = err.trim() || `skep ended with exit code ${code}`;
-  }
-  redraw();
+  if (!open || !['edits', 'reviewed'].includes(open.state)) return;
+  if (needsReview(open)) review(open);
+  else confirm(open);
 }
 
 /** A button for an action. @param {Action} action @param {boolean} [isSmall] */
@@ -91,10 +167,33 @@ export function showModal(element) {
   if (!element.open) element.showModal();
 }
 
+/** @param {Dialog} dialog */
+function buttons(dialog) {
+  const { action, state, printed, showsValues } = dialog;
+  if (state === 'done') return h('button.main', { type: 'button', on: { click: close } }, 'Close');
+  const reveal = () => {
+    dialog.showsValues = true;
+    redraw();
+  };
+  const busy = { checks: 'Checking…', runs: 'Running…', edits: '', reviewed: '' }[state];
+  const name = action.name.startsWith('Edit') ? 'Apply' : action.name;
+  return [
+    printed &&
+      !showsValues &&
+      withoutValues(printed.out) !== printed.out &&
+      h('button', { key: 'values', type: 'button', on: { click: reveal } }, 'Show values'),
+    h('button', { key: 'cancel', type: 'button', on: { click: close } }, 'Cancel'),
+    h(
+      `button.main${action.destroys ? '.destroys' : ''}`,
+      { key: 'main', type: 'submit', disabled: Boolean(busy) || !isFilledIn(dialog) },
+      busy || (needsReview(dialog) ? 'Review' : name),
+    ),
+  ];
+}
+
 export function actionDialog() {
   if (!open) return null;
-  const { action, values, state, printed } = open;
-  const isReady = (action.fields ?? []).every((field) => field.optional || values[field.name].trim());
+  const { action, state, printed, showsValues } = open;
   return h(
     'dialog.action',
     { key: 'action', ref: showModal, 'aria-labelledby': 'action-title', on: { close } },
@@ -103,42 +202,24 @@ export function actionDialog() {
       { method: 'dialog', on: { submit } },
       h('h2', { id: 'action-title' }, action.title),
       action.note && h('p', null, action.note),
-      action.destroys && h('p.warning', null, glyph('warn'), h('span', null, action.destroys)),
-      (action.fields ?? []).map((field) =>
-        h(
-          'label',
-          { key: field.name },
-          h('span', null, field.label, field.hint && h('small', null, ` ${field.hint}`)),
-          h('input', {
-            type: field.type,
-            min: field.type === 'number' ? '0' : null,
-            value: values[field.name],
-            required: !field.optional,
-            spellcheck: 'false',
-            autocomplete: 'off',
-            on: {
-              input: (/** @type {InputEvent} */ event) => {
-                values[field.name] = /** @type {HTMLInputElement} */ (event.target).value;
-                redraw();
-              },
-            },
-          }),
-        ),
-      ),
-      commandLine(action.words(values)),
-      state === 'failed' && h('pre.failure', { role: 'alert' }, printed),
+      action.destroys && warning(action.destroys),
       h(
-        'div.buttons',
-        null,
-        h('button', { type: 'button', on: { click: close } }, 'Cancel'),
-        h(
-          `button.main${action.destroys ? '.destroys' : ''}`,
-          { type: 'submit', disabled: state === 'runs' || !isReady },
-          state === 'runs' ? 'Running…' : action.name,
-        ),
+        'fieldset',
+        { key: 'fields', disabled: state === 'runs', hidden: state === 'done' || !action.fields },
+        fieldViews(action.fields ?? [], open),
       ),
+      commandLine(wordsOf(open)),
+      printed &&
+        h('div.printed', { key: 'printed', role: 'status', ref: scrollOnce }, printedView(printed, showsValues)),
+      h('div.buttons', { key: 'buttons' }, buttons(open)),
     ),
   );
+}
+
+/** New output may be below the edge of the window. @param {HTMLElement} element */
+function scrollOnce(element) {
+  if (!element.dataset.isSeen) element.scrollIntoView();
+  element.dataset.isSeen = 'true';
 }
 
 /** What the last command did, for a moment. */

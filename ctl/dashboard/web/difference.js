@@ -27,7 +27,7 @@ const DEFAULTS = {
 };
 
 /** A value as people write it; the specs have nanoseconds and bytes. @param {string} name @param {any} value */
-function written(name, value) {
+export function written(name, value) {
   if (typeof value !== 'number') return String(value);
   if (/(Delay|Monitor|Period|Interval|Timeout|Window)$/.test(name)) return `${number(value / 1e9)} s`;
   if (name.endsWith('NanoCPUs')) return `${cpus(value)} CPU`;
@@ -43,7 +43,10 @@ function written(name, value) {
 function flatten(value, name, found) {
   const isList = Array.isArray(value) && value.every((one) => typeof one !== 'object');
   if (value === null || typeof value !== 'object') found.set(name, written(name, value));
-  else if (isList) found.set(name, value.join(' '));
+  else if (name.endsWith('ContainerSpec.Env')) {
+    for (const [key, ...rest] of value.map((/** @type {string} */ pair) => pair.split('=')))
+      found.set(`${name}.${key}`, rest.join('='));
+  } else if (isList) found.set(name, value.join(' '));
   else for (const [key, inner] of Object.entries(value)) flatten(inner, name ? `${name}.${key}` : key, found);
   return found;
 }

@@ -1,32 +1,15 @@
-// How services and nodes are doing, computed from their rows.
+// How services and nodes are doing. The managers judge services, by the rules of `skep doctor`.
 
-/** @import {Service, SwarmEvent, SwarmNode, Task} from './types.js' */
+/** @import {Health, Service, SwarmEvent, SwarmNode, Task} from './types.js' */
 
 import { connection, now } from './live.js';
-import { computed, swarm, tasksOfService, tasksOnNode } from './swarm.js';
-import { ASSIGNED, COMPLETE, HOUR, MINUTE, RUNNING, capitalized, span } from './words.js';
+import { computed, swarm, tasksOnNode } from './swarm.js';
+import { COMPLETE, HOUR, RUNNING, capitalized, span } from './words.js';
 
-/**
- * `level` is `ok`, `busy` while it changes, `bad`, or `off` if nothing should run.
- * @typedef {{level: string, text: string, why: string, wanted: number, running: number, starting: number,
- *   waiting: number, done: number, current: Task[], failures: Failures | undefined}} Health
- * @typedef {{count: number, recent: number, last: SwarmEvent}} Failures
- */
-
-/** A task that waits for longer than this does not just wait for its turn. */
-const WAIT_MAX = 5_000;
-/** As many failures in a short time mean that a service fails again and again. */
-const FAILURES_MAX = 3;
-const SHORT_TIME = 5 * MINUTE;
+/** @typedef {{count: number, last: SwarmEvent}} Failures */
 
 /** Whether it belongs to what the service is now: it should run, or does. @param {Task} task */
 export const isCurrent = (task) => task.desired <= COMPLETE && task.state <= RUNNING;
-
-/** Its last report says nothing then. @param {Task} task */
-function isOnLostNode(task) {
-  const node = swarm.tables.node.get(task.node);
-  return node !== undefined && (node.state === 'down' || node.held);
-}
 
 const isJob = (/** @type {Service} */ service) => service.mode.endsWith('job');
 
@@ -43,81 +26,27 @@ export const failuresByService = computed((tables) => {
   const time = now();
   for (const event of tables.event.values()) {
     if (event.kind !== 'task' || !event.service || time - event.at > HOUR) continue;
-    const recent = time - event.at < SHORT_TIME ? 1 : 0;
+
     const known = found.get(event.service);
-    if (!known) found.set(event.service, { count: 1, recent, last: event });
+    if (!known) found.set(event.service, { count: 1, last: event });
     else {
       known.count += 1;
-      known.recent += recent;
+
       if (event.at > known.last.at) known.last = event;
     }
   }
   return found;
 });
 
-/**
- * @param {Service} service
- * @returns {Health}
- */
-function healthOf(service) {
-  const tasks = tasksOfService(service.id);
-  const current = tasks.filter(isCurrent);
-  const failures = failuresByService().get(service.id);
-  let running = 0;
-  let waiting = 0;
-  let lost = 0;
-  /** @type {Task | undefined} */
-  let stuck;
-  for (const task of current) {
-    if (isOnLostNode(task)) lost += 1;
-    else if (task.state === RUNNING) running += 1;
-    else if (task.state < ASSIGNED) {
-      waiting += 1;
-      if (task.message && now() - task.at > WAIT_MAX) stuck ??= task;
-    }
-  }
-  const done = tasks.filter((task) => task.state === COMPLETE && task.version === service.version).length;
-  const wanted = service.replicas ?? current.length;
-  const numbers = {
-    wanted,
-    running,
-    waiting,
-    starting: current.length - running - waiting - lost,
-    done,
-    current,
-    failures,
-  };
-  const isFailing = failures !== undefined && failures.recent >= FAILURES_MAX;
-  /** @type {(level: string, text: string, why?: string) => Health} */
-  const health = (level, text, why = '') => ({ level, text, why, ...numbers });
-  const why = stuck?.message || (isFailing ? (failures.last.error ?? '') : '');
+const health = computed((tables) => new Map(tables.health.get('all')?.map((row) => [row.id, row])));
 
-  const phase = service.update?.phase ?? '';
-  if (canaryStep(service) && !stuck) return health('busy', phase, canaryStep(service));
-  if (isScheduled(service) && !current.length) return health('off', 'scheduled');
-  if (phase.endsWith('paused')) return health('bad', phase, service.update?.message);
-  if (isJob(service)) {
-    if (done >= wanted && !current.length) return health('off', 'complete');
-    return why ? health('bad', 'job is not progressing', why) : health('busy', 'job runs');
-  }
-  if (stuck) return health('bad', 'tasks wait for a node', why);
-  if (lost) return health('bad', 'tasks on lost nodes');
-  if (service.mode === 'global' && !current.length) return health('bad', 'no suitable node');
-  if (isFailing) return health('bad', 'keeps failing', why);
-  if (phase) return health('busy', phase);
-  if (wanted === 0 && !running) return health('off', 'scaled to 0');
-  if (running < wanted) return health('busy', 'starting');
-  return health('ok', 'running');
-}
-
-const health = computed(
-  (tables) => new Map([...tables.service.values()].map((service) => [service.id, healthOf(service)])),
-);
-/** @param {Service} service */
-export const serviceHealth = (service) => health().get(service.id) ?? healthOf(service);
+/** @param {Service} service @returns {Health} */
+export const serviceHealth = ({ id }) =>
+  health().get(id) ?? { id, level: 'off', text: 'not checked', running: 0, wanted: 0, done: 0 };
 
 /** How many of its tasks run, as `skep service ls` has it. @param {Service} service */
 export function replicas(service) {
+  if (!health().has(service.id)) return '–';
   const { running, wanted, done } = serviceHealth(service);
   return isJob(service) ? `${done}/${wanted} done` : `${running}/${wanted}`;
 }

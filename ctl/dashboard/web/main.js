@@ -6,6 +6,7 @@ import { listenToKeys } from './keys.js';
 import { connection, goLive } from './live.js';
 import { offeredPages, PAGES } from './pages.js';
 import { leaveLogs } from './pages/logs.js';
+import { leaveSpec } from './pages/spec.js';
 import { nothing } from './parts.js';
 import { problems } from './problems.js';
 import { followLinks, place } from './route.js';
@@ -19,6 +20,7 @@ const CLOCK = 5_000;
 function page() {
   const { page: name, id } = place();
   if (name !== 'logs') leaveLogs();
+  leaveSpec(id);
   const found = offeredPages().find((one) => one.name === name);
   if (!found || (id && !found.detail)) return nothing('There is no such page.');
   return id ? found.detail?.(id) : found.view();

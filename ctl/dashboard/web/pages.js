@@ -3,6 +3,7 @@
 /** @import {Child} from './dom.js' */
 
 import { auditPage } from './pages/audit.js';
+import { backupsPage } from './pages/backups.js';
 import { certificatesPage } from './pages/certificates.js';
 import { managersPage } from './pages/managers.js';
 import { eventsPage } from './pages/events.js';
@@ -18,6 +19,7 @@ import { stackPage, stacksPage } from './pages/stacks.js';
 import { taskPage } from './pages/task.js';
 import { tasksPage } from './pages/tasks.js';
 import { topologyPage } from './pages/topology.js';
+import { userPage, usersPage } from './pages/users.js';
 import { volumesPage } from './pages/volumes.js';
 import { access, may, maySomewhere } from './session.js';
 
@@ -41,6 +43,16 @@ export const PAGES = [
   { name: 'secrets', title: 'Secrets', keys: 'x', group: 3, view: secretsPage },
   { name: 'configs', title: 'Configs', keys: 'c', group: 3, view: configsPage },
   { name: 'managers', title: 'Managers', keys: 'm', group: 4, view: managersPage },
+  { name: 'backups', title: 'Backups', keys: 'b', group: 4, view: backupsPage },
+  {
+    name: 'users',
+    title: 'Users',
+    keys: 'r',
+    group: 4,
+    view: usersPage,
+    detail: userPage,
+    isOffered: () => may('administer'),
+  },
   { name: 'events', title: 'Events', keys: 'e', group: 4, view: eventsPage },
   { name: 'logs', title: 'Logs', keys: 'l', group: 4, view: logsPage, isOffered: () => maySomewhere('logs') },
   {

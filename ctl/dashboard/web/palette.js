@@ -1,8 +1,10 @@
 // Finds every page, object and action by a few letters: Ctrl-K.
 
-/** @import {Action} from './actions.js' */
+/** @import {Action} from './actions/action.js' */
 
-import { generalActions, nodeActions, serviceActions, stackActions } from './actions.js';
+import { nodeActions } from './actions/nodes.js';
+import { generalActions, serviceActions } from './actions/services.js';
+import { deployActions, stackActions } from './actions/stacks.js';
 import { openAction, showModal } from './dialog.js';
 import { h } from './dom.js';
 import { redraw } from './frame.js';
@@ -41,7 +43,12 @@ const entries = computed((tables) => {
     to: path(page.name),
   }));
   /** @type {Entry[]} */
-  const actions = generalActions().map((action) => ({ text: action.title, kind: 'action', icon: 'arrow', action }));
+  const actions = [...deployActions(), ...generalActions()].map((action) => ({
+    text: action.title,
+    kind: 'action',
+    icon: 'arrow',
+    action,
+  }));
   const add = (/** @type {string} */ text, /** @type {Action[]} */ offered) =>
     offered.forEach((action) =>
       actions.push({ text: `${action.name} ${text}`, kind: 'action', icon: 'arrow', action }),

@@ -37,7 +37,14 @@ export const facts = (pairs) =>
     null,
     pairs
       .filter(([, value]) => value !== '' && value !== null && value !== undefined)
-      .map(([name, value]) => h('div', { key: name }, h('dt', null, name), h('dd', null, value))),
+      .map(([name, value]) =>
+        h(
+          'div',
+          { key: name, class: /labels$/i.test(name) ? 'wide' : null },
+          h('dt', null, name),
+          h('dd', null, value),
+        ),
+      ),
   );
 
 /** @param {...Child} text */
@@ -143,7 +150,7 @@ export const labelList = (labels) => {
     ? h(
         'ul.labels',
         null,
-        pairs.map(([key, value]) => h('li', { key }, value ? `${key}=${value}` : key)),
+        pairs.map(([key, value]) => h('li', { key, title: `${key}=${value}` }, value ? `${key}=${value}` : key)),
       )
     : '';
 };
@@ -161,6 +168,9 @@ export function linkTo(kind, id) {
   const href = kind === 'network' ? path('networks', '', { q: object.name }) : path(`${kind}s`, id);
   return h('a', { href }, object.name || id);
 }
+
+/** Without room, its beginning is cut off and its tag stays. @param {string} image */
+export const imageName = (image) => h('span.image', { title: image }, h('bdi', { dir: 'ltr' }, image));
 
 /**
  * The head of a page.

@@ -2,55 +2,88 @@
 // computed here.
 
 /** @import {Tables} from './swarm.js' */
-/** @import {Action} from './actions.js' */
+
+/** @import {Remedy} from './remedies.js' */
 /** @import {Finding, Service} from './types.js' */
 
-import { nodeActions, serviceActions } from './actions.js';
+import { serviceActions } from './actions/services.js';
+import { serviceHealth } from './health.js';
+import { remedy } from './remedies.js';
 import { path } from './route.js';
-import { computed } from './swarm.js';
+import { computed, grouped } from './swarm.js';
 import { RUNNING, capitalized } from './words.js';
 
 /**
  * `level` is `bad` for a problem, `warn` for a warning, and `hint` for what could be better.
- * @typedef {{key: string, level: string, title: string, detail: string, href: string, action?: Action}} Problem
+ * @typedef {{key: string, level: string, title: string, detail: string, href: string, kind?: string,
+ *   remedies?: Remedy[]}} Problem
  * @typedef {(tables: Tables) => Problem[]} Rule
  */
 
 /** More objects than this with the same hint are one line. */
 const SINGLE_MAX = 4;
 
-/** @param {Action[]} actions @param {string} name */
-const action = (actions, name) => actions.find((one) => one.name === name);
+/** The findings about the tasks of one service are one problem. */
+const SYMPTOMS = ['service-update', 'service-failures', 'sticky-slots', 'service-replicas'];
 
-/**
- * The page that a finding leads to, and the action that may help.
- * @param {Finding} finding
- * @param {Tables} tables
- * @returns {{href: string, action?: Action}}
- */
+/** The page for each kind of finding. @type {[RegExp, string][]} */
+const PAGES = [
+  [/backup$/, 'backups'],
+  [/^volume/, 'volumes'],
+  [/^https/, 'certificates'],
+  [/^network/, 'networks'],
+  [/^user/, 'users'],
+];
+
+/** @param {Service} service @param {string} name @returns {Remedy[]} */
+const button = (service, name) =>
+  serviceActions(service)
+    .filter((action) => action.name === name)
+    .map((action) => ({ name, action }));
+
+/** The page that a finding leads to. @param {Finding} finding @param {Tables} tables */
 function target({ kind, objects }, tables) {
+  const page = PAGES.find(([pattern]) => pattern.test(kind));
   const id = objects.length === 1 ? objects[0] : '';
-  const [service, node] = [tables.service.get(id), tables.node.get(id)];
-  if (service) {
-    const help = kind === 'service-update' ? action(serviceActions(service), 'Roll back') : undefined;
-    return { href: path('services', id), action: help };
-  }
-  if (node)
-    return { href: path('nodes', id), action: kind === 'node-down' ? action(nodeActions(node), 'Remove') : undefined };
-  if (kind.startsWith('node')) return { href: path('nodes', '', { state: 'problems' }) };
-  if (kind.startsWith('service')) return { href: path('services') };
-  return { href: path(kind.startsWith('network') ? 'networks' : 'managers') };
+  if (page) return path(page[1]);
+  if (tables.service.has(id)) return path('services', id);
+  if (tables.node.has(id)) return path('nodes', id);
+  if (tables.task.has(id)) return path('tasks', id);
+  if (kind.startsWith('node')) return path('nodes', '', { state: 'problems' });
+  return path(kind.startsWith('service') || tables.service.has(objects[0]) ? 'services' : 'managers');
+}
+
+/** @param {string} key @param {Finding[]} group @param {Tables} tables @returns {Problem} */
+function problem(key, group, tables) {
+  const [first, ...others] = group.sort((a, b) => SYMPTOMS.indexOf(a.kind) - SYMPTOMS.indexOf(b.kind));
+  const service = tables.service.get(first.objects[0]);
+  const remedies = [
+    ...group.flatMap((finding) => finding.commands).flatMap(remedy),
+    ...(service && first.kind === 'sticky-slots' ? button(service, 'Release') : []),
+  ];
+  return {
+    key,
+    kind: first.kind,
+    level: group.some((finding) => finding.is_problem) ? 'bad' : 'warn',
+    title: capitalized(first.what),
+    detail: [...others.slice(0, 2).map(({ what }) => `${capitalized(what)}.`), first.advice].join(' '),
+    href: target(first, tables),
+    remedies: [...new Map(remedies.map((one) => [one.name, one])).values()],
+  };
 }
 
 /** @type {Rule} */
-const findings = (tables) =>
-  (tables.finding.get('all') ?? []).map((finding, index) => ({
-    key: `${finding.kind} ${index}`,
-    level: finding.is_problem ? 'bad' : 'warn',
-    title: capitalized(finding.what),
-    detail: `${finding.advice} ${finding.commands.join('; ')}`.trim(),
-    ...target(finding, tables),
-  }));
+function findings(tables) {
+  const isOnlyStarting = (/** @type {Finding} */ { kind, objects }) => {
+    const service = tables.service.get(objects[0]);
+    return kind === 'service-replicas' && service && ['busy', 'ok'].includes(serviceHealth(service).level);
+  };
+  const all = (tables.finding.get('all') ?? []).filter((finding) => !isOnlyStarting(finding));
+  const groups = grouped(all, (finding) =>
+    SYMPTOMS.includes(finding.kind) ? `tasks ${finding.objects[0]}` : `${finding.kind} ${all.indexOf(finding)}`,
+  );
+  return [...groups].map(([key, group]) => problem(key, group, tables));
+}
 
 /** @type {Rule} */
 function room(tables) {
@@ -65,7 +98,7 @@ function room(tables) {
       key: 'room',
       level: 'hint',
       title: `${Math.round((100 * used) / total)} % of the memory is reserved`,
-      href: path('nodes', '', { sort: 'Memory' }),
+      href: path('nodes', '', { sort: '-Reserved' }),
       detail: 'If a node is lost, its tasks may not fit on the others. Add a node, or reserve less.',
     },
   ];
@@ -77,7 +110,7 @@ function room(tables) {
  * @param {Service[]} found
  * @param {string} what
  * @param {string} detail
- * @param {(service: Service) => Action | undefined} [help]
+ * @param {(service: Service) => Remedy[]} [help]
  * @returns {Problem[]}
  */
 function advice(key, found, what, detail, help) {
@@ -98,7 +131,7 @@ function advice(key, found, what, detail, help) {
     title: `${service.name} ${what}`,
     detail,
     href: path('services', service.id),
-    action: help?.(service),
+    remedies: help?.(service),
   }));
 }
 
@@ -115,7 +148,7 @@ const single = (tables) =>
     [...tables.service.values()].filter(isSingle),
     'has a single replica',
     'It is unavailable while its task restarts.',
-    (service) => action(serviceActions(service), 'Scale'),
+    (service) => button(service, 'Scale'),
   );
 
 /** @type {Rule} */

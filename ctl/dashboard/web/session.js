@@ -34,9 +34,9 @@ export async function readSession() {
   Object.assign(access, await answer.json());
 }
 
-/** @param {string} path @param {unknown} body */
-const post = (path, body) =>
-  fetch(path, { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) });
+/** @param {string} path @param {unknown} body @param {AbortSignal} [signal] */
+export const post = (path, body, signal) =>
+  fetch(path, { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body), signal });
 
 /**
  * Returns why it was refused; nothing if it worked.

@@ -9,12 +9,14 @@ import { outage, serviceHealth } from './health.js';
 import { glyph, icon } from './icons.js';
 import { connection } from './live.js';
 import { offeredPages } from './pages.js';
+import { ownPayloads } from './pages/payloads.js';
 import { openPalette, palette } from './palette.js';
 import { status } from './parts.js';
 import { problems } from './problems.js';
 import { path, place } from './route.js';
 import { access, signOut } from './session.js';
 import { computed } from './swarm.js';
+import { terminalDialog } from './terminal.js';
 import { number } from './words.js';
 
 const menu = { isOpen: false };
@@ -33,7 +35,7 @@ const counts = computed((tables) => {
     stacks: { all: stacks.size },
     networks: { all: tables.network.size },
     secrets: { all: tables.secret.size },
-    configs: { all: tables.config.size },
+    configs: { all: ownPayloads('config').length },
   };
   return found;
 });
@@ -172,6 +174,7 @@ export function shell(page) {
     ),
     palette(),
     actionDialog(),
+    terminalDialog(),
     helpDialog(),
     noticeBar(),
   ];

@@ -20,6 +20,8 @@ export function emptyTables() {
     'usage',
     'shortage',
     'finding',
+    'health',
+    'backup',
     'volume',
     'certificate',
     'sample',
@@ -111,6 +113,14 @@ export function grouped(rows, key) {
   }
   return groups;
 }
+
+/**
+ * The object with this ID or name.
+ * @template {{name: string}} T
+ * @param {Map<string, T>} table
+ * @param {string} given
+ */
+export const find = (table, given) => table.get(given) ?? [...table.values()].find(({ name }) => name === given);
 
 /** @type {Task[]} */
 const NONE = [];

@@ -6,7 +6,7 @@ import { h } from './dom.js';
 import { redraw } from './frame.js';
 import { chosen, withChoices } from './route.js';
 import { nothing } from './parts.js';
-import { number } from './words.js';
+import { number, plural } from './words.js';
 
 /**
  * `rank` is how important a column is on a small screen: 1 always stays, 3 goes first. `sort` gives what it is sorted by.
@@ -58,7 +58,8 @@ export function table(name, columns, rows, empty = 'Nothing here.') {
       { key, 'aria-hidden': 'true' },
       h('td', { colspan: columns.length, style: { height: `${count * ROW_HEIGHT}px` } }),
     );
-  const classes = (/** @type {Column<T>} */ column) => `rank-${column.rank ?? 2}${column.isNumber ? ' number' : ''}`;
+  const classes = (/** @type {Column<T>} */ column) =>
+    `rank-${column.rank ?? 2}${column.isNumber ? ' number' : ''}${column.name === 'Actions' ? ' has-actions' : ''}`;
   return h(
     'table',
     { key: name, 'aria-label': name, 'aria-rowcount': rows.length + 1 },
@@ -99,7 +100,7 @@ export function table(name, columns, rows, empty = 'Nothing here.') {
             h(
               place ? 'td' : 'th',
               { key: column.name, scope: place ? null : 'row', class: classes(column) },
-              column.cell(row),
+              titled(column.cell(row)),
             ),
           ),
         ),
@@ -108,6 +109,9 @@ export function table(name, columns, rows, empty = 'Nothing here.') {
     ),
   );
 }
+
+/** A cell may cut its text off. @param {Child} cell */
+const titled = (cell) => (typeof cell === 'string' ? h('span', { title: cell }, cell) : cell);
 
 /** Rows that were sorted before, so that scrolling does not sort them again. @type {WeakMap<object, {by: string, rows: any[]}>} */
 const known = new WeakMap();
@@ -149,5 +153,5 @@ export const count = (shown, all, nouns) =>
   h(
     'span.count',
     { role: 'status' },
-    shown === all ? `${number(all)} ${nouns}` : `${number(shown)} of ${number(all)} ${nouns}`,
+    `${shown === all ? '' : `${number(shown)} of `}${plural(all, nouns.slice(0, -1))}`,
   );

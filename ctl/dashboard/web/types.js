@@ -31,10 +31,15 @@
  * @typedef {{id: string, total: number, free: number, subnets: string[], services: number, tasks: number,
  *   waits: string}} Usage
  *
- * @typedef {{kind: string, is_problem: boolean, what: string, advice: string, commands: string[],
+ * @typedef {{kind: string, is_problem: boolean, what: string, advice: string, commands: string[][],
  *   objects: string[]}} Finding
  * @typedef {{id: string, name: string, node: string, size: number | null, is_pinned: boolean, services: string[],
- *   last_backup: number | null, status: string}} Volume
+ *   last_backup: number | null, status: string, node_id: string, is_busy: boolean, backup_jobs: string[]}} Volume
+ * @typedef {{id: string, name: string, every: number | null, newest: number, size: number}} BackupSchedule
+ *
+ * Of a service. `level` is `ok`, `busy` while it changes, `bad`, or `off` if nothing should run.
+ * @typedef {{id: string, level: string, text: string, running: number, wanted: number, done: number}} Health
+ *
  * @typedef {{id: string, service: string, source: string, status: string, expires: number, problem: string}} Certificate
  * @typedef {{id: string, created: number, root_until: number, rotates_root: boolean, is_locked: boolean,
  *   address_pools: string[]}} Cluster
@@ -58,8 +63,8 @@
  *
  * @typedef {{daemon: Daemon, raft: Raft, cluster: Cluster, manager: Manager, node: SwarmNode, service: Service, network: Network,
  *   secret: Named, config: Named, deployment: Deployment, usage: Usage, shortage: string[], finding: Finding[],
- *   volume: Volume[], certificate: Certificate[],
- * sample: Sample, event: SwarmEvent,
+ *   volume: Volume[], certificate: Certificate[], health: Health[], backup: BackupSchedule[],
+ *   sample: Sample, event: SwarmEvent,
  *   task: Task}} Rows
  */
 export {};

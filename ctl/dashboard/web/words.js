@@ -40,11 +40,16 @@ export const stateOf = (task) => TASK_STATES[task.state] ?? 'unknown';
 export const plural = (count, noun, nouns = `${noun}s`) => `${number(count)} ${count === 1 ? noun : nouns}`;
 
 const digits = new Intl.NumberFormat('en', { maximumFractionDigits: 1 });
+const hundredths = new Intl.NumberFormat('en', { maximumFractionDigits: 2 });
 /** @param {number} value */
 export const number = (value) => digits.format(value);
 
 /** @param {number} nanos */
-export const cpus = (nanos) => number(nanos / 1e9);
+export const cpus = (nanos) => hundredths.format(nanos / 1e9);
+
+/** A limit or a reservation; empty if there is none. */
+export const resources = (nanos = 0, memory = 0) =>
+  [nanos && `${cpus(nanos)} CPU`, memory && bytes(memory)].filter(Boolean).join(', ');
 
 /** @param {number} count */
 export function bytes(count) {

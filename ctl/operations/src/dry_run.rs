@@ -43,11 +43,10 @@ pub async fn show(
     let new: Value = shapes::inspect::service_spec(&stored);
     let found = differences(&old, &new);
     let stack = labels::text(spec, labels::STACK);
-    if change != SpecChange::Update
-        && restricted_user(&session.connection)
-            .await?
-            .is_some_and(|user| !user.may(Permission::Deploy, stack))
-    {
+    let user = restricted_user(&session.connection)
+        .await?
+        .filter(|user| !user.may(Permission::Deploy, stack));
+    if change != SpecChange::Update && user.is_some() {
         session.output.line(
             "Variables and commands are hidden, and may change too; see 'skep service diff'.",
         )?;
@@ -55,5 +54,8 @@ pub async fn show(
         session.output.line("No changes.")?;
     }
     found.iter().map(Difference::line).try_for_each(|line| session.output.line(line))?;
+    if user.is_some_and(|user| user.may(Permission::Operate, stack)) {
+        return session.output.line("The managers check and place a dry run only for deployers.");
+    }
     plan::show(session, service, spec, change).await.map(drop)
 }

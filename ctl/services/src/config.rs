@@ -5,7 +5,7 @@ use clap::Subcommand;
 use skep_ctl_base::{errors::Failure, input, session::Session, stored};
 use skep_proto::swarmkit::{Annotations, Config, ConfigSpec, CreateConfigRequest, Driver};
 
-use crate::payload;
+use crate::{payload, replace::Replace};
 
 /// The commands of `skep config`.
 #[derive(Debug, Subcommand)]
@@ -16,6 +16,7 @@ pub enum Command {
     Ls(stored::List),
     /// Show details of configs
     Inspect(stored::Inspection),
+    Replace(Replace),
     /// Remove configs
     #[command(alias = "remove")]
     Rm(stored::Remove),
@@ -45,6 +46,7 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Inspect(inspect) => {
             stored::inspect_with_pretty(inspect, payload::config, session).await
         }
+        Command::Replace(replace) => replace.run::<Config>(session).await,
         Command::Rm(remove) => remove.run::<Config>(session).await,
     }
 }

@@ -12,6 +12,7 @@ pub mod config;
 pub mod container;
 mod payload;
 pub mod proxy;
+mod replace;
 pub mod secret;
 pub mod service;
 pub mod stack;

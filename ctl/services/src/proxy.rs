@@ -94,6 +94,9 @@ impl Config {
     async fn run(mut self, mut session: Session) -> Result<(), Failure> {
         if let Some(current) = named(&session.connection, SERVICE).await? {
             self.stack.keep(&current);
+            if has_additions(&current, &self.stack.file()) {
+                eprintln!("Warning: this lacks your changes to the proxy; edit your own file");
+            }
         }
         session.output.raw(self.stack.file().as_bytes())
     }
@@ -101,35 +104,39 @@ impl Config {
 
 impl Enable {
     async fn run(mut self, session: Session) -> Result<(), Failure> {
-        match named(&session.connection, SERVICE).await? {
-Some(current) if !self.force && !self.rollout.is_dry_run() && has_additions(&current, &self.stack.file()) => return Err(Failure::Invalid(
-"the proxy has settings that this command would discard; see them with --dry-run, and \
- deploy your own file or use --force".into())),
-Some(current) => self.stack.keep(&current),
-None => check_ports(&session.connection).await?,
-}
-        if self.account.is_given() && !self.rollout.is_dry_run() {
-            self.account.register(&session.connection).await?;
-        } else if crate::certificate::list(&session.connection, Default::default())
-            .await?
-            .account
-            .is_none()
-            && !self.account.is_given()
-        {
-            eprintln!(
-                "Warning: without --email, the proxy serves only certificates that you import"
-            );
+        let (connection, is_dry_run) = (session.connection.clone(), self.rollout.is_dry_run());
+        match named(&connection, SERVICE).await? {
+            Some(current) => {
+                if !self.force && !is_dry_run && has_additions(&current, &self.stack.file()) {
+                    let advice = "see them with --dry-run, and deploy your own file or use --force";
+                    let why = "the proxy has settings that this command would discard";
+                    return Err(Failure::Invalid(format!("{why}; {advice}")));
+                }
+                self.stack.keep(&current);
+            }
+            None => check_ports(&connection).await?,
+        }
+        if !self.account.is_given() {
+            warn_without_account(&connection).await?;
+        } else if !is_dry_run {
+            self.account.register(&connection).await?;
         }
         let folder = tempfile::tempdir()?;
         let file = folder.path().join("proxy.yaml");
         std::fs::write(&file, self.stack.file())?;
-        let (connection, is_dry_run) = (session.connection.clone(), self.rollout.is_dry_run());
         Deploy::of_file(file, NAME, self.rollout).run(session).await?;
         if !is_dry_run {
             crate::certificate::report::of_routes(&connection).await;
         }
         Ok(())
     }
+}
+
+async fn warn_without_account(connection: &Connection) -> Result<(), Failure> {
+    if crate::certificate::list(connection, Default::default()).await?.account.is_none() {
+        eprintln!("Warning: without --email, the proxy serves only certificates that you import");
+    }
+    Ok(())
 }
 
 /// Whether the service has more than `file` gives it: its options, one network, two mounts and two
@@ -156,8 +163,12 @@ async fn check_ports(connection: &Connection) -> Result<(), Failure> {
             port.protocol() == Protocol::Tcp && [80, 443].contains(&port.published_port)
         })
     };
-    services.iter().find(has_ports).map_or(Ok(()), |other| Err(Failure::Invalid(format!("service {} publishes port 80 or 443; remove that port, or if it is a Traefik, give it the \
- certificates as in docs/guides/https.md", other.name()))))
+    let Some(other) = services.iter().find(has_ports) else { return Ok(()) };
+    Err(Failure::Invalid(format!(
+        "service {} publishes port 80 or 443; remove that port, or if it is a Traefik, give it \
+         the certificates as in docs/guides/https.md",
+        other.name()
+    )))
 }
 
 impl StackOptions {

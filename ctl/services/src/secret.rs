@@ -5,7 +5,7 @@ use clap::Subcommand;
 use skep_ctl_base::{errors::Failure, input, session::Session, stored};
 use skep_proto::swarmkit::{Annotations, CreateSecretRequest, Driver, Secret, SecretSpec};
 
-use crate::payload;
+use crate::{payload, replace::Replace};
 
 /// The commands of `skep secret`.
 #[derive(Debug, Subcommand)]
@@ -16,6 +16,7 @@ pub enum Command {
     Ls(stored::List),
     /// Show details of secrets, without their data
     Inspect(stored::Inspection),
+    Replace(Replace),
     /// Remove secrets
     #[command(alias = "remove")]
     Rm(stored::Remove),
@@ -51,6 +52,7 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Inspect(inspect) => {
             stored::inspect_with_pretty(inspect, payload::secret, session).await
         }
+        Command::Replace(replace) => replace.run::<Secret>(session).await,
         Command::Rm(remove) => remove.run::<Secret>(session).await,
     }
 }

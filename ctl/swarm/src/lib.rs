@@ -14,6 +14,7 @@ pub mod events;
 pub mod info;
 pub mod network;
 pub mod node;
+pub mod notify;
 pub mod raft;
 pub mod status;
 pub mod support_bundle;

@@ -10,37 +10,19 @@ use std::{
 
 use skep_testkit::{
     dashboard_process::Dashboard,
-    packages::node_packages,
-    requirements::{missing_programs, skipped},
     skepd_process::{Skepd, SkepdCluster, SkepdOptions},
 };
 
 use crate::daemon::skepd::{Daemon, SKEP, programs};
 
-/// The browser's driver and the accessibility check.
-pub const PACKAGES: [&str; 2] = ["playwright-core@1.66.0", "axe-core@4.14.1"];
 /// Time for a change to arrive, on a busy machine.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(30);
-pub const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/dashboard/tests");
 
 /// A dashboard for this socket, and the command that uses it in a browser; `None` if the test is
 /// skipped.
 fn in_browser(script: &str, socket: &Path) -> Option<(Dashboard, Command)> {
-    if skipped(missing_programs("tests in a browser", &["chromium", "node", "npm"])) {
-        return None;
-    }
-    let packages = node_packages(Path::new(env!("CARGO_TARGET_TMPDIR")), "browser", &PACKAGES)?;
-    let mut dashboard = Dashboard::start_for_browser(Path::new(SKEP), socket).unwrap();
-    let path = format!("{}:{}", programs().display(), std::env::var("PATH").unwrap());
-    let mut command = dashboard.command("node");
-    command.arg(Path::new(SCRIPTS).join(script)).arg(dashboard.link().unwrap()).arg(packages);
-    command
-        .env_clear()
-        .env("PATH", path)
-        .env("SKEP_SOCKET", socket)
-        .envs(skep_testkit::command::NO_IMAGE_LOOKUPS);
-    command.envs(std::env::vars_os().filter(|(name, _)| name == "SKEP_TEST_REPLICAS"));
-    Some((dashboard, command))
+    Dashboard::with_script(Path::new(SKEP), socket, Path::new(env!("CARGO_TARGET_TMPDIR")), script)
+        .unwrap()
 }
 
 fn check_with_workers(script: &str, workers: u32) {

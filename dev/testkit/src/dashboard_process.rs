@@ -10,7 +10,16 @@ use std::{
 
 use rustix::process::Signal;
 
-use crate::skepd_process::signal;
+use crate::{
+    packages::node_packages,
+    requirements::{missing_programs, skipped},
+    skepd_process::signal,
+};
+
+/// The browser's driver and the accessibility check.
+pub const PACKAGES: [&str; 2] = ["playwright-core@1.66.0", "axe-core@4.14.1"];
+/// The folder of the scripts that use a browser.
+pub const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ctl/dashboard/tests");
 
 /// The dashboard sends something every five seconds; this is enough on a busy machine.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -43,6 +52,35 @@ impl Dashboard {
         let mut command = Command::new("unshare");
         command.args(["--net", "sh", "-c", r#"ip link set lo up && exec "$0" "$@""#]).arg(skep);
         Dashboard::spawn(command, socket, true)
+    }
+
+    /// A dashboard, and the command for one of the [`SCRIPTS`]. Their packages are installed below
+    /// `cache`. `None` if the test is skipped.
+    pub fn with_script(
+        skep: &Path,
+        socket: &Path,
+        cache: &Path,
+        script: &str,
+    ) -> io::Result<Option<(Dashboard, Command)>> {
+        if skipped(missing_programs("tests in a browser", &["chromium", "node", "npm"])) {
+            return Ok(None);
+        }
+        let Some(packages) = node_packages(cache, "browser", &PACKAGES) else { return Ok(None) };
+        let mut dashboard = Dashboard::start_for_browser(skep, socket)?;
+        let path = format!(
+            "{}:{}",
+            skep.with_file_name("").display(),
+            std::env::var("PATH").unwrap_or_default()
+        );
+        let mut command = dashboard.command("node");
+        command.arg(Path::new(SCRIPTS).join(script)).arg(dashboard.link()?).arg(packages);
+        command
+            .env_clear()
+            .env("PATH", path)
+            .env("SKEP_SOCKET", socket)
+            .envs(crate::command::NO_IMAGE_LOOKUPS);
+        command.envs(std::env::vars_os().filter(|(name, _)| name == "SKEP_TEST_REPLICAS"));
+        Ok(Some((dashboard, command)))
     }
 
     fn spawn(mut skep: Command, socket: &Path, is_isolated: bool) -> io::Result<Dashboard> {

@@ -85,6 +85,7 @@ changed! {
     skep::NetworkUsageResponse: |reply, scope| usage(reply, scope);
     skep::NetworkShortagesResponse: |reply, scope| if !scope.may(Discover, None) { *reply = Default::default() };
     skep::DiagnoseResponse: |reply, scope| diagnosis(reply, scope);
+    skep::ListServiceHealthResponse: |reply, scope| health(reply, scope);
 }
 
 fn retain(objects: &mut Vec<impl Visible>, scope: &Scope<'_>) {
@@ -94,6 +95,10 @@ fn retain(objects: &mut Vec<impl Visible>, scope: &Scope<'_>) {
 fn tasks(tasks: &mut Vec<Task>, scope: &Scope<'_>) {
     let mut redacted = Tasks::default();
     tasks.retain_mut(|task| redacted.show(task, scope));
+}
+
+fn health(reply: &mut skep::ListServiceHealthResponse, scope: &Scope<'_>) {
+    reply.services.retain(|health| scope.may_for_service(Discover, &health.service_id));
 }
 
 /// Clients match the statuses to their request by position.

@@ -89,6 +89,8 @@ targets! {
     skep::ImportCertificateRequest: |request, _| named("certificate").flag(request.dry_run, "dry run");
     skep::RenewCertificateRequest: |request, _| named(&request.name);
     skep::RemoveCertificateRequest: |request, _| named(&request.name).flag(request.dry_run, "dry run");
+    skep::AddReceiverRequest: |request, _| named(&request.name);
+    skep::ReceiverRequest: |request, _| named(&request.name);
     skep::DrainRequest: |request, tables| nodes(tables, &request.node_ids);
     skep::RebalanceRequest: |request, tables| services(tables, &request.service_ids).flag(request.dry_run, "dry run");
     skep::CancelRebalanceRequest: |request, tables| services(tables, &request.service_ids);

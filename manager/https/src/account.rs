@@ -24,8 +24,8 @@ impl Https {
             })
             .await?;
         let warning = (!old.url.is_empty() && old.directory != account.directory).then(|| {
-            "the certificates of the previous CA stay until they are due; to replace them now, run \
- 'skep certificate renew --all'"
+            "the certificates of the previous CA stay until they are due; to replace them now, \
+             run 'skep certificate renew --all'"
                 .to_owned()
         });
         Ok(CertificateChange { names: Vec::new(), warnings: Vec::from_iter(warning) })

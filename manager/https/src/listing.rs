@@ -14,7 +14,7 @@ use skep_resources::https as stored;
 use skep_store::Tables;
 
 use crate::{
-    obstacles::{proxy_obstacle, route_obstacle},
+    obstacles::{proxy_obstacle, route_obstacle, router_obstacle},
     requests::RECORDS_MAX,
     schedule::{self, DAY, lifetime},
     sites::Sites,
@@ -39,7 +39,12 @@ pub fn list(
     let obstacle = order_obstacle(&sites);
     let names =
         BTreeSet::from_iter(sites.owners.keys().chain(sites.records.keys()).filter(is_selected));
-    names.into_iter().filter_map(|name| summary(&sites, name, obstacle.as_ref(), now)).collect()
+    let specs = tables.all::<Service>().filter_map(|service| service.spec.as_ref());
+    let routed = BTreeSet::from_iter(specs.flat_map(https::router_names));
+    names
+        .into_iter()
+        .filter_map(|name| summary(&sites, name, &routed, obstacle.as_ref(), now))
+        .collect()
 }
 
 /// Whether so little of the certificate's lifetime is left that somebody must act.
@@ -50,6 +55,7 @@ pub fn is_urgent(issued: &IssuedCertificate, now: i64) -> bool {
 fn summary(
     sites: &Sites<'_>,
     name: &str,
+    routed: &BTreeSet<String>,
     obstacle: Option<&String>,
     now: i64,
 ) -> Option<CertificateSummary> {
@@ -82,8 +88,9 @@ fn summary(
     if let Some(service) = owner {
         summary.service_id.clone_from(&service.id);
         summary.service_name = names::service(service).to_owned();
-        let problem =
-            proxy_obstacle(sites).or_else(|| route_obstacle(sites, service.spec.as_ref()?));
+        let problem = proxy_obstacle(sites)
+            .or_else(|| route_obstacle(sites, service.spec.as_ref()?))
+            .or_else(|| router_obstacle(sites, service.spec.as_ref()?, name, routed));
         summary.problems.retain(|own| Some(own) != problem.as_ref());
         summary.route_problems.extend(problem);
         if let Some(other) = sites.standbys.get(name) {

@@ -1,5 +1,7 @@
 //! What keeps requests from reaching a service.
 
+use std::collections::BTreeSet;
+
 use skep_objects::{containers::is_running, https, names, service::networks};
 use skep_proto::{
     pairing::{is_managers_engine, mounts_docker_socket},
@@ -19,6 +21,9 @@ pub fn proxy_obstacle(sites: &Sites<'_>) -> Option<String> {
 }
 
 pub fn route_obstacle(sites: &Sites<'_>, spec: &ServiceSpec) -> Option<String> {
+    if let Some(problem) = sites.proxies.iter().find_map(|proxy| missing_option(proxy)) {
+        return Some(problem);
+    }
     if https::is_routed(spec) {
         return missing_network(sites, spec);
     }
@@ -31,6 +36,32 @@ pub fn route_obstacle(sites: &Sites<'_>, spec: &ServiceSpec) -> Option<String> {
             missing_network(sites, spec)
                 .filter(|_| !has_label(spec, ".server.url") && !has_label(spec, ".service"))
         })
+}
+
+/// What keeps the requests for one name from the routers that users have written. `routed` has the
+/// names in all their rules.
+pub fn router_obstacle(
+    sites: &Sites<'_>,
+    spec: &ServiceSpec,
+    name: &str,
+    routed: &BTreeSet<String>,
+) -> Option<String> {
+    if routed.contains(name) {
+        return proxy_on_worker(sites);
+    }
+    let mut values = spec.annotations.iter().flat_map(|own| own.labels.values());
+    (https::router_names(spec).next().is_some() && !values.any(|own| own.contains("HostRegexp")))
+        .then(|| format!("no Traefik router has this name; add Host(`{name}`) to the rule"))
+}
+
+/// Only the options of a Traefik without a configuration file can be checked.
+fn missing_option(proxy: &Service) -> Option<String> {
+    let own = container(proxy.spec.as_ref()?.task.as_deref())?;
+    let has = |start| own.args.iter().any(|word| word.to_ascii_lowercase().starts_with(start));
+    (has("--providers.") && !has("--providers.file")).then(|| {
+        let name = names::service(proxy);
+        format!("{name} does not read Skep's file; give it --providers.file.directory")
+    })
 }
 
 fn missing_network(sites: &Sites<'_>, spec: &ServiceSpec) -> Option<String> {
@@ -64,7 +95,7 @@ fn proxy_on_worker(sites: &Sites<'_>) -> Option<String> {
     let worker =
         nodes.find(|node| !is_managers_engine(node) && node.role() != NodeRole::Manager)?;
     Some(format!(
-        "the proxy on the worker {} cannot read the service's traefik.* labels; run proxies only on managers",
+        "the proxy on the worker {} cannot read traefik.* labels; run proxies only on managers",
         names::hostname(worker)
     ))
 }

@@ -168,7 +168,13 @@ impl Https {
                 .await
                 .ok()?
                 .err()?;
-        (status.code() == Code::Aborted).then(|| format!("the proxy cannot connect to port {} of the service ({}); the program must listen on 0.0.0.0, and another \
- port is written as skep.https={name}:PORT", addr.port(), status.message()))
+        (status.code() == Code::Aborted).then(|| {
+            format!(
+                "the proxy cannot connect to port {} of the service ({}); the program must \
+                 listen on 0.0.0.0, and another port is written as skep.https={name}:PORT",
+                addr.port(),
+                status.message()
+            )
+        })
     }
 }

@@ -9,7 +9,7 @@ use skep_proto::skep::{AcmeAccount, CertificateSource as Source, SiteCertificate
 use skep_resources::https as stored;
 use skep_store::{Kind, Selector, Tables};
 use tokio::{
-    task::JoinSet,
+    task::{JoinError, JoinSet},
     time::{Instant, sleep},
 };
 use tracing::warn;
@@ -73,10 +73,10 @@ pub async fn run(https: &Https) {
             () = changes::next(watcher, &no_services) => {}
             () = sleep(Duration::from_secs(seconds.unsigned_abs())), if next.is_some() => {}
             _ = delivered.changed(), if !has_proxy => {}
-            Some(Ok(name)) = renewals.jobs.join_next() => renewals.end(name),
+            Some(ended) = renewals.jobs.join_next() => renewals.end(ended),
         }
-        while let Some(Ok(name)) = renewals.jobs.try_join_next() {
-            renewals.end(name);
+        while let Some(ended) = renewals.jobs.try_join_next() {
+            renewals.end(ended);
         }
     }
 }
@@ -153,15 +153,22 @@ impl Renewals<'_> {
         let (https, token) = (self.https.clone(), self.token.clone());
         self.running.insert(record.name.clone(), job);
         self.jobs.spawn(async move {
-if let Err(error) = run_job(&https, job, &account, &record, &token).await {
-warn!(failing = "certificates", subject = record.name, %error, "cannot store a certificate");
-sleep(WRITE_RETRY_DELAY).await;
-}
-record.name
-});
+            if let Err(error) = run_job(&https, job, &account, &record, &token).await {
+                let subject = &record.name;
+                warn!(failing = "certificates", subject, %error, "cannot store a certificate");
+                sleep(WRITE_RETRY_DELAY).await;
+            }
+            record.name
+        });
     }
 
-    fn end(&mut self, name: String) {
+    /// The panic of a job is one of the loop: otherwise its name would never be renewed again.
+    fn end(&mut self, ended: std::result::Result<String, JoinError>) {
+        let name = match ended.map_err(JoinError::try_into_panic) {
+            Ok(name) => name,
+            Err(Ok(panic)) => std::panic::resume_unwind(panic),
+            Err(Err(_)) => return,
+        };
         if self.running.remove(&name) == Some(Job::Check) {
             self.checked_at.insert(name, self.https.now());
         }

@@ -45,7 +45,9 @@ pub(crate) async fn modify(
 /// Stores a certificate for each of its names.
 pub fn import(tx: &mut Tx, request: &ImportCertificateRequest) -> Result<CertificateChange> {
     let now = tx.now().seconds;
-    let (issued, mut change) = (pem::read(&request.pem, now)?, CertificateChange::default());
+    let (mut issued, mut change) = (pem::read(&request.pem, now)?, CertificateChange::default());
+    // The delay that follows an order does not apply: an imported certificate may be due at once.
+    issued.stored_at = issued.not_before;
     if !(issued.not_before..issued.not_after).contains(&now) {
         let why = format!(
             "the certificate of {} is only valid from {} to {}",
@@ -125,9 +127,16 @@ pub fn renew(tx: &mut Tx, name: &str) -> Result<CertificateChange> {
             record.error
         )));
     }
+    let shares_it = |other: &&SiteCertificate| {
+        other.name != name && other.issued.is_some() && other.issued == record.issued
+    };
+    let warning =
+        sites.records.values().filter(shares_it).find(|other| !other.is_requested).map(|other| {
+            format!("proxies may serve the old certificate until {} is renewed too", other.name)
+        });
     (record.is_requested, record.retry_at) = (true, 0);
     save(tx, &record)?;
-    Ok(CertificateChange { names: vec![record.name], warnings: Vec::new() })
+    Ok(CertificateChange { names: vec![record.name], warnings: Vec::from_iter(warning) })
 }
 
 /// Removes the certificate of a name, with its key.

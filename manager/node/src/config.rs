@@ -8,7 +8,7 @@ use std::{
 use skep_input::InvalidValue;
 use skep_proto::swarmkit::node_spec;
 
-use crate::{engine::EngineHandle, node::NodeFiles};
+use crate::{backup::schedule::ScheduleStatus, engine::EngineHandle, node::NodeFiles};
 
 /// The port that SwarmKit's managers listen on.
 pub const MANAGER_PORT: u16 = 2377;
@@ -37,6 +37,8 @@ pub struct Config {
     pub force_new_cluster: bool,
     /// The state of the local Docker Engine. Shared by all copies of these settings.
     pub engine: EngineHandle,
+    /// The state of scheduled backups.
+    pub backups: ScheduleStatus,
 }
 
 impl Config {

@@ -177,6 +177,7 @@ async fn member(
         unlock_key_file: None,
         force_new_cluster: false,
         engine: Default::default(),
+        backups: Default::default(),
     };
     fs::create_dir_all(&dir)?;
     let control = config.control.clone();

@@ -73,6 +73,7 @@ impl Member {
             unlock_key_file: None,
             force_new_cluster: false,
             engine: Default::default(),
+            backups: Default::default(),
         };
         let shutdown = CancellationToken::new();
         let (daemon, actor) = Daemon::start(config, clock.clone(), shutdown.clone()).unwrap();

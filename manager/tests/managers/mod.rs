@@ -14,6 +14,7 @@ mod learners;
 mod listen_port;
 mod lock;
 mod metrics;
+mod notifications;
 mod open_files;
 mod oversize;
 mod recovery;

@@ -18,6 +18,7 @@ pub mod data_warnings;
 pub mod deployment;
 pub mod https;
 pub mod job_schedule;
+mod notifications;
 mod read;
 pub mod revision;
 pub mod settings;
@@ -58,13 +59,16 @@ pub fn is_reserved(name: &str) -> bool {
 
 /// Whether resources of this kind hold keys or digests, which no reply may contain.
 pub fn is_confidential(kind: &str) -> bool {
-    use skep_proto::skep::{AcmeAccount, IdentityProvider, SiteCertificate, User, UserAuthority};
+    use skep_proto::skep::{
+        AcmeAccount, IdentityProvider, NotificationReceiver, SiteCertificate, User, UserAuthority,
+    };
     [
         User::KIND,
         UserAuthority::KIND,
         IdentityProvider::KIND,
         AcmeAccount::KIND,
         SiteCertificate::KIND,
+        NotificationReceiver::KIND,
     ]
     .contains(&kind)
 }

@@ -4350,6 +4350,20 @@ pub struct DiagnosisReport {
     /// Whether the local engine says that it runs a manager.
     #[prost(bool, tag = "18")]
     pub is_engine_manager: bool,
+    /// Absent from older releases.
+    #[prost(message, optional, tag = "19")]
+    pub backups: ::core::option::Option<BackupSchedule>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupSchedule {
+    /// 0 if the daemon has no schedule.
+    #[prost(uint64, tag = "1")]
+    pub every_seconds: u64,
+    /// The newest backup in its folder, in Unix seconds; 0 if there is none.
+    #[prost(int64, tag = "2")]
+    pub newest_at: i64,
+    #[prost(uint64, tag = "3")]
+    pub newest_bytes: u64,
 }
 /// A background activity that keeps failing.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4505,6 +4519,80 @@ pub struct DiagnosisManager {
     #[prost(uint64, tag = "8")]
     pub round_trip_micros: u64,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListServiceHealthRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListServiceHealthResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub services: ::prost::alloc::vec::Vec<ServiceHealth>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServiceHealth {
+    #[prost(string, tag = "1")]
+    pub service_id: ::prost::alloc::string::String,
+    #[prost(enumeration = "service_health::Level", tag = "2")]
+    pub level: i32,
+    /// A few fixed words, such as "keeps failing".
+    #[prost(string, tag = "3")]
+    pub summary: ::prost::alloc::string::String,
+    /// As in ListServiceStatuses.
+    #[prost(uint64, tag = "4")]
+    pub running_tasks: u64,
+    #[prost(uint64, tag = "5")]
+    pub desired_tasks: u64,
+    #[prost(uint64, tag = "6")]
+    pub completed_tasks: u64,
+}
+/// Nested message and enum types in `ServiceHealth`.
+pub mod service_health {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Level {
+        Unspecified = 0,
+        Running = 1,
+        /// Tasks start or are replaced, and nothing has failed.
+        Changing = 2,
+        Problem = 3,
+        /// Nothing should run now.
+        Idle = 4,
+    }
+    impl Level {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "LEVEL_UNSPECIFIED",
+                Self::Running => "LEVEL_RUNNING",
+                Self::Changing => "LEVEL_CHANGING",
+                Self::Problem => "LEVEL_PROBLEM",
+                Self::Idle => "LEVEL_IDLE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "LEVEL_UNSPECIFIED" => Some(Self::Unspecified),
+                "LEVEL_RUNNING" => Some(Self::Running),
+                "LEVEL_CHANGING" => Some(Self::Changing),
+                "LEVEL_PROBLEM" => Some(Self::Problem),
+                "LEVEL_IDLE" => Some(Self::Idle),
+                _ => None,
+            }
+        }
+    }
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum DiagnosisSeverity {
@@ -4548,6 +4636,8 @@ crate::grpc::impl_wire!(DiagnosisReportRequest);
 crate::grpc::impl_wire!(DiagnosisReport);
 crate::grpc::impl_wire!(DiagnoseRequest);
 crate::grpc::impl_wire!(DiagnoseResponse);
+crate::grpc::impl_wire!(ListServiceHealthRequest);
+crate::grpc::impl_wire!(ListServiceHealthResponse);
 /// The client of `Diagnosis`.
 pub mod diagnosis_client {
     use tonic::codegen::*;
@@ -4582,6 +4672,15 @@ pub mod diagnosis_client {
                 .unary("/skep.v1.Diagnosis/Diagnose", request.into_request())
                 .await
         }
+        /// How each service is doing, by the rules of Diagnose, from what this manager has stored.
+        pub async fn list_service_health(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListServiceHealthRequest>,
+        ) -> Result<tonic::Response<super::ListServiceHealthResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Diagnosis/ListServiceHealth", request.into_request())
+                .await
+        }
     }
 }
 /// The server of `Diagnosis`.
@@ -4603,6 +4702,11 @@ pub mod diagnosis_server {
             &self,
             request: tonic::Request<super::DiagnoseRequest>,
         ) -> Result<tonic::Response<super::DiagnoseResponse>, tonic::Status>;
+        /// How each service is doing, by the rules of Diagnose, from what this manager has stored.
+        async fn list_service_health(
+            &self,
+            request: tonic::Request<super::ListServiceHealthRequest>,
+        ) -> Result<tonic::Response<super::ListServiceHealthResponse>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct DiagnosisServer<T>(crate::grpc::server::Responder<T>);
@@ -4627,6 +4731,13 @@ pub mod diagnosis_server {
                 }
                 "/skep.v1.Diagnosis/Diagnose" => {
                     self.0.unary(request, |service, call| T::diagnose(service, call))
+                }
+                "/skep.v1.Diagnosis/ListServiceHealth" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::list_service_health(service, call),
+                        )
                 }
                 _ => crate::grpc::server::unimplemented(),
             }
@@ -5012,6 +5123,269 @@ pub mod moves_server {
                 }
                 "/skep.v1.Moves/ListMoves" => {
                     self.0.unary(request, |service, call| T::list_moves(service, call))
+                }
+                _ => crate::grpc::server::unimplemented(),
+            }
+        }
+    }
+}
+/// Stored. No reply contains it, because the URL is a secret.
+#[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct NotificationReceiver {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub url: ::prost::alloc::string::String,
+    #[prost(enumeration = "NotificationFormat", tag = "3")]
+    pub format: i32,
+    /// The beginning of the title of each message.
+    #[prost(string, tag = "4")]
+    pub title: ::prost::alloc::string::String,
+    #[prost(bool, tag = "5")]
+    pub problems_only: bool,
+    /// Unix seconds.
+    #[prost(int64, tag = "6")]
+    pub created_at: i64,
+    /// What has begun and not ended, according to the messages so far.
+    #[prost(message, repeated, tag = "7")]
+    pub reported: ::prost::alloc::vec::Vec<NotificationItem>,
+    /// Messages that the receiver has not accepted yet, the oldest first.
+    #[prost(message, repeated, tag = "8")]
+    pub outbox: ::prost::alloc::vec::Vec<Notification>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Notification {
+    /// Unix seconds.
+    #[prost(int64, tag = "1")]
+    pub created_at: i64,
+    /// The first items; the counts include the others.
+    #[prost(message, repeated, tag = "2")]
+    pub began: ::prost::alloc::vec::Vec<NotificationItem>,
+    #[prost(message, repeated, tag = "3")]
+    pub ended: ::prost::alloc::vec::Vec<NotificationItem>,
+    #[prost(uint32, tag = "4")]
+    pub began_count: u32,
+    #[prost(uint32, tag = "5")]
+    pub ended_count: u32,
+}
+/// A finding, or a failure that has happened once.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NotificationItem {
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub object_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "3")]
+    pub is_problem: bool,
+    #[prost(string, tag = "4")]
+    pub what: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub advice: ::prost::alloc::string::String,
+    /// For a failure that has no end: its time in Unix seconds. 0 for a finding.
+    #[prost(int64, tag = "6")]
+    pub happened_at: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReceiverSummary {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The host of the URL.
+    #[prost(string, tag = "2")]
+    pub host: ::prost::alloc::string::String,
+    #[prost(enumeration = "NotificationFormat", tag = "3")]
+    pub format: i32,
+    #[prost(bool, tag = "4")]
+    pub problems_only: bool,
+    #[prost(uint32, tag = "5")]
+    pub queued: u32,
+    /// The last success under this leader, in Unix seconds; 0 if there was none.
+    #[prost(int64, tag = "6")]
+    pub delivered_at: i64,
+    /// Why the last request has failed.
+    #[prost(string, tag = "7")]
+    pub error: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListReceiversRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListReceiversResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub receivers: ::prost::alloc::vec::Vec<ReceiverSummary>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct AddReceiverRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub url: ::prost::alloc::string::String,
+    #[prost(enumeration = "NotificationFormat", tag = "3")]
+    pub format: i32,
+    #[prost(string, tag = "4")]
+    pub title: ::prost::alloc::string::String,
+    #[prost(bool, tag = "5")]
+    pub problems_only: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReceiverRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum NotificationFormat {
+    /// In a request: chosen by the host of the URL.
+    Unspecified = 0,
+    Json = 1,
+    Slack = 2,
+    Discord = 3,
+    Ntfy = 4,
+    /// A GET request every minute, and no messages.
+    Heartbeat = 5,
+}
+impl NotificationFormat {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "NOTIFICATION_FORMAT_UNSPECIFIED",
+            Self::Json => "NOTIFICATION_FORMAT_JSON",
+            Self::Slack => "NOTIFICATION_FORMAT_SLACK",
+            Self::Discord => "NOTIFICATION_FORMAT_DISCORD",
+            Self::Ntfy => "NOTIFICATION_FORMAT_NTFY",
+            Self::Heartbeat => "NOTIFICATION_FORMAT_HEARTBEAT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "NOTIFICATION_FORMAT_UNSPECIFIED" => Some(Self::Unspecified),
+            "NOTIFICATION_FORMAT_JSON" => Some(Self::Json),
+            "NOTIFICATION_FORMAT_SLACK" => Some(Self::Slack),
+            "NOTIFICATION_FORMAT_DISCORD" => Some(Self::Discord),
+            "NOTIFICATION_FORMAT_NTFY" => Some(Self::Ntfy),
+            "NOTIFICATION_FORMAT_HEARTBEAT" => Some(Self::Heartbeat),
+            _ => None,
+        }
+    }
+}
+crate::grpc::impl_wire!(ListReceiversRequest);
+crate::grpc::impl_wire!(ListReceiversResponse);
+crate::grpc::impl_wire!(AddReceiverRequest);
+crate::grpc::impl_wire!(ReceiverSummary);
+crate::grpc::impl_wire!(ReceiverRequest);
+/// The client of `Notifications`.
+pub mod notifications_client {
+    use tonic::codegen::*;
+    #[derive(Clone, Debug)]
+    pub struct NotificationsClient<T> {
+        caller: crate::grpc::client::Caller<T>,
+    }
+    crate::grpc::client::impl_client!(NotificationsClient);
+    impl<T> NotificationsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + Send,
+    {
+        pub async fn list_receivers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListReceiversRequest>,
+        ) -> Result<tonic::Response<super::ListReceiversResponse>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Notifications/ListReceivers", request.into_request())
+                .await
+        }
+        pub async fn add_receiver(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AddReceiverRequest>,
+        ) -> Result<tonic::Response<super::ReceiverSummary>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Notifications/AddReceiver", request.into_request())
+                .await
+        }
+        pub async fn test_receiver(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReceiverRequest>,
+        ) -> Result<tonic::Response<super::ReceiverSummary>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Notifications/TestReceiver", request.into_request())
+                .await
+        }
+        pub async fn remove_receiver(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReceiverRequest>,
+        ) -> Result<tonic::Response<super::ReceiverSummary>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.Notifications/RemoveReceiver", request.into_request())
+                .await
+        }
+    }
+}
+/// The server of `Notifications`.
+pub mod notifications_server {
+    use tonic::codegen::*;
+    /// The full name of the service.
+    pub const SERVICE_NAME: &str = "skep.v1.Notifications";
+    /// The methods that a [`NotificationsServer`] calls.
+    #[async_trait]
+    pub trait Notifications: Send + Sync + 'static {
+        async fn list_receivers(
+            &self,
+            request: tonic::Request<super::ListReceiversRequest>,
+        ) -> Result<tonic::Response<super::ListReceiversResponse>, tonic::Status>;
+        async fn add_receiver(
+            &self,
+            request: tonic::Request<super::AddReceiverRequest>,
+        ) -> Result<tonic::Response<super::ReceiverSummary>, tonic::Status>;
+        async fn test_receiver(
+            &self,
+            request: tonic::Request<super::ReceiverRequest>,
+        ) -> Result<tonic::Response<super::ReceiverSummary>, tonic::Status>;
+        async fn remove_receiver(
+            &self,
+            request: tonic::Request<super::ReceiverRequest>,
+        ) -> Result<tonic::Response<super::ReceiverSummary>, tonic::Status>;
+    }
+    #[derive(Debug)]
+    pub struct NotificationsServer<T>(crate::grpc::server::Responder<T>);
+    crate::grpc::server::impl_server!(NotificationsServer);
+    impl<T, B> Service<http::Request<B>> for NotificationsServer<T>
+    where
+        T: Notifications,
+        B: Body + Send + 'static,
+        B::Error: Into<StdError> + Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = crate::grpc::server::Answer;
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, request: http::Request<B>) -> Self::Future {
+            let request = request.map(crate::grpc::server::any_body);
+            match request.uri().path() {
+                "/skep.v1.Notifications/ListReceivers" => {
+                    self.0
+                        .unary(request, |service, call| T::list_receivers(service, call))
+                }
+                "/skep.v1.Notifications/AddReceiver" => {
+                    self.0.unary(request, |service, call| T::add_receiver(service, call))
+                }
+                "/skep.v1.Notifications/TestReceiver" => {
+                    self.0
+                        .unary(request, |service, call| T::test_receiver(service, call))
+                }
+                "/skep.v1.Notifications/RemoveReceiver" => {
+                    self.0
+                        .unary(
+                            request,
+                            |service, call| T::remove_receiver(service, call),
+                        )
                 }
                 _ => crate::grpc::server::unimplemented(),
             }

@@ -12,7 +12,7 @@ pub const STACK_LABEL: &str = skep_objects::labels::STACK;
 pub const FILE_NAME_LABEL: &str = "skep.stack.name";
 
 /// The prefix of the labels that deployments add to those of the file.
-const OWN_LABELS: &str = "skep.stack.";
+pub const OWN_LABELS: &str = "skep.stack.";
 /// The longest name that secrets and configs can have.
 const NAME_LEN_MAX: usize = 64;
 /// Digits of a digest in a name.

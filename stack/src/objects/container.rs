@@ -30,7 +30,7 @@ pub fn spec(stack: &Stack, key: &str, service: &Entry) -> Result<ContainerSpec<'
         dir: service.read_or_default("working_dir", Entry::owned)?.into(),
         user: service.read_or_default("user", Entry::owned)?.into(),
         groups: service.read_or_default("group_add", Entry::texts)?.into(),
-        privileges: Some(security::privileges(service, credential_spec)?),
+        privileges: Some(security::privileges(stack, service, credential_spec)?),
         init: service.read("init", Entry::boolean)?,
         stop_signal: service.read_or_default("stop_signal", Entry::owned)?.into(),
         tty: service.read_or_default("tty", Entry::boolean)?,

@@ -63,7 +63,13 @@ pub struct Service {
 pub fn make(project: &Project, name: &str) -> Result<Objects, Error> {
     let root = Entry::root(&project.tree);
     let resolved = project.resolved.as_ref().map_err(Error::clone)?;
-    let stack = Stack { name, root: &root, variables: &project.variables, resolved };
+    let stack = Stack {
+        name,
+        root: &root,
+        variables: &project.variables,
+        file_system: &project.file_system,
+        resolved,
+    };
     let mut objects = Objects::default();
     let services = match root.get("services") {
         Some(services) => services.entries()?.collect(),

@@ -1,6 +1,6 @@
 //! Secrets and configs.
 
-use std::{borrow::Cow, fs::File, io::Read as _};
+use std::{borrow::Cow, io::Read as _};
 
 use prost::bytes::Bytes;
 use skep_proto::swarmkit;
@@ -79,7 +79,7 @@ fn templating(object: &Entry) -> Result<Option<Driver<'static>>, Error> {
 fn data(stack: &Stack, object: &Entry, budget: &mut Budget) -> Result<Bytes, Error> {
     let sources = [object.get("file"), object.get("environment"), object.get("content")];
     let data = match sources {
-        [Some(file), None, None] => read_file(file.text()?, &file),
+        [Some(file), None, None] => read_file(stack, file.text()?, &file),
         [None, Some(variable), None] => {
             let name = variable.text()?;
             let value = stack.variables.get(name);
@@ -94,9 +94,11 @@ fn data(stack: &Stack, object: &Entry, budget: &mut Budget) -> Result<Bytes, Err
 }
 
 /// Reads the file that `entry` names.
-pub fn read_file(path: &str, entry: &Entry) -> Result<Bytes, Error> {
+pub fn read_file(stack: &Stack, path: &str, entry: &Entry) -> Result<Bytes, Error> {
     let mut bytes = Vec::new();
-    File::open(path)
+    stack
+        .file_system
+        .open(path.as_ref())
         .and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes))
         .map_err(|error| entry.refuse(format_args!("{path}: {error}")))?;
     if bytes.len() as u64 > BYTES_MAX {

@@ -2,7 +2,7 @@
 
 use skep_shapes::{AppArmorOpts, CredentialSpec, Privileges, SeccompOpts};
 
-use super::payloads::read_file;
+use super::{payloads::read_file, stack::Stack};
 use crate::{
     Error,
     forms::{
@@ -13,6 +13,7 @@ use crate::{
 
 /// Options that swarm mode does not support are ignored, and get a note.
 pub fn privileges(
+    stack: &Stack,
     service: &Entry,
     credential_spec: Option<CredentialSpec<'static>>,
 ) -> Result<Privileges<'static>, Error> {
@@ -20,13 +21,14 @@ pub fn privileges(
     let Some(options) = service.get("security_opt") else { return Ok(privileges) };
     for entry in options.items()? {
         if let Some(option) = option(entry.text()?) {
-            apply(option, &entry, &mut privileges)?;
+            apply(stack, option, &entry, &mut privileges)?;
         }
     }
     Ok(privileges)
 }
 
 fn apply(
+    stack: &Stack,
     option: SecurityOption,
     entry: &Entry,
     privileges: &mut Privileges<'static>,
@@ -41,7 +43,7 @@ fn apply(
             privileges.seccomp = Some(SeccompOpts { mode, ..SeccompOpts::default() });
         }
         SecurityOption::SeccompProfile(path) => {
-            let profile = read_file(path, entry)?;
+            let profile = read_file(stack, path, entry)?;
             privileges.seccomp = Some(SeccompOpts { mode: "custom".into(), profile });
         }
         SecurityOption::SELinuxDisabled => {

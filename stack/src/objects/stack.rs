@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use crate::{
     Error,
     forms::Entry,
-    source::{Resolved, Variables},
+    source::{FileSystem, Resolved, Variables},
 };
 
 /// The label that holds the stack's name on each of its objects.
@@ -17,6 +17,7 @@ pub struct Stack<'s> {
     /// The merged files.
     pub root: &'s Entry<'s>,
     pub variables: &'s Variables,
+    pub file_system: &'s FileSystem,
     /// The environment and file labels of each service, by its name in the file.
     pub resolved: &'s HashMap<String, Resolved>,
 }

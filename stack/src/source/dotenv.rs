@@ -1,7 +1,7 @@
 //! Parses `.env` files as Docker Compose does: `NAME=value`, with quotes, escapes, comments and
 //! variables.
 
-use std::{fs::File, path::Path};
+use std::path::Path;
 
 use skep_input::TextError;
 
@@ -21,7 +21,9 @@ pub fn read(
 ) -> Result<(), Error> {
     let file = path.display().to_string();
     // A quoted value keeps the carriage returns in it.
-    let text = File::open(path)
+    let text = state
+        .file_system
+        .open(path)
         .map_err(TextError::from)
         .and_then(skep_input::read)
         .and_then(|bytes| skep_input::decode_keeping_crlf(&bytes))

@@ -93,7 +93,9 @@ fn read_env_file(
         return read_raw(file, file.text()?, variables, values, state);
     }
     let path = file.get("path").ok_or_else(|| file.refuse("missing 'path: FILE'"))?.text()?;
-    if !file.read("required", Entry::boolean)?.unwrap_or(true) && !Path::new(path).exists() {
+    if !file.read("required", Entry::boolean)?.unwrap_or(true)
+        && !state.file_system.has(Path::new(path))
+    {
         return Ok(());
     }
     match file.read("format", |format| format.word(&["raw"]))? {
@@ -110,8 +112,8 @@ fn read_raw(
     values: &mut Values,
     state: &mut LoadState,
 ) -> Result<(), Error> {
-    let text =
-        read_text(path.as_ref()).map_err(|error| entry.refuse(format_args!("{path}: {error}")))?;
+    let text = read_text(&state.file_system, path.as_ref())
+        .map_err(|error| entry.refuse(format_args!("{path}: {error}")))?;
     state.budget.spend(text.len()).map_err(|cause| entry.refuse(cause))?;
     let budget = RefCell::new(&mut state.budget);
     let lookup = |name: &str| {

@@ -33,7 +33,7 @@ pub fn apply(
     for include in includes.items()? {
         let application = read(&include, variables, state)?;
         let main = application.files.first().cloned().unwrap_or_default();
-        let main = main.canonicalize().unwrap_or(main);
+        let main = state.file_system.canonical(main);
         if ancestors.len() == DEPTH_MAX || ancestors.contains(&main) {
             return Err(include.refuse("files include each other in a cycle"));
         }
@@ -80,7 +80,7 @@ fn read(
     let named: Vec<PathBuf> = named.iter().map(|file| here.join(file)).collect();
     let named: Vec<PathBuf> =
         named.into_iter().filter(|file| file != Path::new("/dev/null")).collect();
-    let variables = variables.with_files(&env_files(&named, &folder), state)?;
+    let variables = variables.with_files(&env_files(&named, &folder, &state.file_system), state)?;
     Ok(Application { files, folder, variables })
 }
 

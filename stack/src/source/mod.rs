@@ -4,6 +4,7 @@
 mod dotenv;
 mod environment;
 mod extend;
+mod file_system;
 mod include;
 mod interpolate;
 mod merge;
@@ -20,12 +21,14 @@ use std::{
 };
 
 use indexmap::IndexSet;
+use prost::bytes::Bytes;
 
 use crate::{
     Error, Project, fields,
     tree::{Node, Value},
 };
 pub use environment::Resolved;
+pub use file_system::FileSystem;
 use read::Reader;
 use state::LoadState;
 pub use variables::Variables;
@@ -50,13 +53,25 @@ pub struct Source {
 
 /// Reads, merges and checks the files.
 pub fn load(source: &Source) -> Result<Project, Error> {
+    load_from(source, FileSystem::Local)
+}
+
+/// Like [`load`], for a server: the project reads only these files, which it finds by their names
+/// without folders. Bind mounts with a relative source are refused.
+pub fn load_uploaded(source: &Source, files: BTreeMap<String, Bytes>) -> Result<Project, Error> {
+    let source = Source { folder: Some(file_system::UPLOAD_FOLDER.into()), ..source.clone() };
+    load_from(&source, FileSystem::uploaded(files))
+}
+
+fn load_from(source: &Source, file_system: FileSystem) -> Result<Project, Error> {
     let Some(first) = source.files.first() else {
         return Err(Error::in_file("", "no Compose file: name one with -c FILE"));
     };
     let folder = source.folder.clone().unwrap_or_else(|| parent(first));
-    let mut state = LoadState::default();
+    let mut state = LoadState { file_system: file_system.clone(), ..LoadState::default() };
     let variables = Variables::default().with_defaults(source.env.clone());
-    let variables = variables.with_files(&env_files(&source.env_files, &folder), &mut state)?;
+    let variables =
+        variables.with_files(&env_files(&source.env_files, &folder, &file_system), &mut state)?;
     let application = Application { files: source.files.clone(), folder, variables };
     let mut tree = application.load(&mut state, &[])?;
     fields::check(&tree)?;
@@ -71,13 +86,16 @@ pub fn load(source: &Source) -> Result<Project, Error> {
         profiles => profiles.to_vec(),
     };
     let unused_profiles = profiles::apply(&mut tree, &active)?;
+    if !file_system.is_local() {
+        paths::refuse_relative_mounts(&tree)?;
+    }
     paths::make_absolute(&mut tree, variables.get("HOME"));
     let resolved = environment::resolve(&tree, &variables, &mut state);
     // A file that several services use has the same notes each time.
     let mut notes = Vec::from_iter(IndexSet::<_>::from_iter(state.notes));
     notes.extend(fields::notes(&tree));
     notes.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
-    Ok(Project { tree, notes, variables, resolved, unused_profiles })
+    Ok(Project { tree, notes, variables, resolved, unused_profiles, file_system })
 }
 
 /// Files that are merged into one tree, with their own folder and variables.
@@ -130,9 +148,11 @@ fn parent(file: &Path) -> PathBuf {
 }
 
 /// The named files, or `.env` of a folder if it exists.
-fn env_files(named: &[PathBuf], folder: &Path) -> Vec<PathBuf> {
+fn env_files(named: &[PathBuf], folder: &Path, file_system: &FileSystem) -> Vec<PathBuf> {
     match named {
-        [] => Some(folder.join(ENV_FILE)).into_iter().filter(|file| file.is_file()).collect(),
+        [] => {
+            Some(folder.join(ENV_FILE)).into_iter().filter(|file| file_system.has(file)).collect()
+        }
         named => named.to_vec(),
     }
 }

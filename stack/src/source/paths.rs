@@ -3,7 +3,9 @@
 use std::path::{Component, Path, PathBuf};
 
 use crate::{
+    Error,
     forms::{
+        Entry,
         security::{SecurityOption, option},
         volume::{is_path, is_windows_path, short},
     },
@@ -39,6 +41,30 @@ pub fn make_absolute(tree: &mut Node, home: Option<&str>) {
             file.into_iter().for_each(file_path);
         }
     }
+}
+
+/// An uploaded file has no folder on the nodes.
+pub fn refuse_relative_mounts(tree: &Node) -> Result<(), Error> {
+    let Some(services) = Entry::root(tree).get("services") else { return Ok(()) };
+    for (_, service) in services.entries()? {
+        let Some(volumes) = service.get("volumes") else { continue };
+        for volume in volumes.items()? {
+            let field = |name| volume.node.get(name).and_then(Node::as_text);
+            let source = match volume.node.as_text() {
+                Some(text) => {
+                    short(text).ok().and_then(|own| own.source).filter(|own| is_path(own))
+                }
+                None => field("source").filter(|_| field("type") == Some("bind")),
+            };
+            if let Some(source) =
+                source.filter(|own| !own.starts_with(['/', '\\']) && !is_windows_path(own))
+            {
+                let advice = "write its absolute path on the nodes, or use a volume or a config";
+                return Err(volume.refuse(format_args!("'{source}' is relative: {advice}")));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn each_item(node: &mut Node, change: impl Fn(&mut Node)) {

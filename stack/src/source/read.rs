@@ -2,7 +2,7 @@
 
 use std::{
     collections::HashMap,
-    fs, io,
+    io,
     path::{Path, PathBuf},
     rc::Rc,
     sync::Arc,
@@ -12,7 +12,7 @@ use skep_input::TextError;
 use zeroize::Zeroizing;
 
 use super::{
-    parent,
+    FileSystem, parent,
     state::{LoadState, Origin},
     variables::Variables,
 };
@@ -58,12 +58,12 @@ impl<'r> Reader<'r> {
             let cause = format!("more than {FILES_MAX} files are included and extended");
             return Err(Error::in_file(path.display().to_string(), cause));
         }
-        let is_stdin = path.as_os_str() == "-";
+        let is_stdin = path.as_os_str() == "-" && self.state.file_system.is_local();
         let name = if is_stdin { "standard input".to_owned() } else { path.display().to_string() };
         let text = if is_stdin {
             skep_input::read(io::stdin().lock()).and_then(|bytes| skep_input::decode(&bytes))
         } else {
-            read_text(path)
+            read_text(&self.state.file_system, path)
         };
         let text = text.map_err(|error| Error::in_file(&name, error.to_string()))?;
         let file = Arc::new(File { name, folder: absolute(folder) });
@@ -113,8 +113,8 @@ impl<'r> Reader<'r> {
 }
 
 /// Reads a text file in any common encoding.
-pub fn read_text(path: &Path) -> Result<Zeroizing<String>, TextError> {
-    let bytes = skep_input::read(fs::File::open(path)?)?;
+pub fn read_text(file_system: &FileSystem, path: &Path) -> Result<Zeroizing<String>, TextError> {
+    let bytes = skep_input::read(file_system.open(path)?)?;
     skep_input::decode(&bytes)
 }
 

@@ -10,6 +10,7 @@ pub struct LoadState {
     pub budget: Budget,
     /// The number of Compose files that were read.
     pub files: usize,
+    pub file_system: super::FileSystem,
 }
 
 /// Where a value is written, for errors and notes.

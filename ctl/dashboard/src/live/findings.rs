@@ -5,17 +5,17 @@ use std::time::Duration;
 use serde::Serialize;
 use skep_client::channel::Channel;
 use skep_proto::skep::{
-    DiagnoseRequest, DiagnosisFinding, DiagnosisSeverity, diagnosis_client::DiagnosisClient,
+    DiagnoseRequest, DiagnosisFinding, DiagnosisManager, DiagnosisSeverity,
+    diagnosis_client::DiagnosisClient,
 };
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     Live,
+    listing::IDLE_INTERVAL,
     tables::{Kind, Phase},
 };
 
-/// How often it is checked whether a browser has connected.
-const IDLE_INTERVAL: Duration = Duration::from_millis(200);
 /// A diagnosis reads all tasks and writes to the managers' disks. The delay after it is this many
 /// times its duration …
 const DELAY_FACTOR: u32 = 20;
@@ -30,7 +30,8 @@ struct Row<'f> {
     is_problem: bool,
     what: &'f str,
     advice: &'f str,
-    commands: &'f [String],
+    /// The words of each.
+    commands: Vec<Vec<String>>,
     objects: Vec<String>,
 }
 
@@ -45,11 +46,28 @@ pub async fn run(live: Live, channel: Channel) {
         }
         let began = Instant::now();
         match timeout(DIAGNOSIS_TIMEOUT, client.diagnose(DiagnoseRequest::default())).await {
-            Ok(Ok(answer)) => set(&live, &answer.into_inner().findings),
+            Ok(Ok(answer)) => {
+                set(&live, &answer.get_ref().findings);
+                set_backups(&live, &answer.get_ref().managers);
+            }
             Ok(Err(_)) | Err(_) => live.change(|tables| tables.remove(Kind::Finding, "all")),
         }
         sleep((DELAY_FACTOR * began.elapsed()).clamp(DELAY_MIN, DELAY_MAX)).await;
     }
+}
+
+fn set_backups(live: &Live, managers: &[DiagnosisManager]) {
+    let rows = Vec::from_iter(managers.iter().map(|manager| {
+        let schedule = manager.report.as_ref().and_then(|report| report.backups);
+        serde_json::json!({
+            "id": manager.node_id,
+            "name": manager.hostname,
+            "every": schedule.map(|own| own.every_seconds.saturating_mul(1000)),
+            "newest": schedule.map_or(0, |own| own.newest_at.saturating_mul(1000)),
+            "size": schedule.map_or(0, |own| own.newest_bytes),
+        })
+    }));
+    live.change(|tables| tables.set(Kind::Backup, "all", 0, Phase::default(), &rows));
 }
 
 fn set(live: &Live, findings: &[DiagnosisFinding]) {
@@ -63,7 +81,12 @@ fn set(live: &Live, findings: &[DiagnosisFinding]) {
                 is_problem: finding.severity() == Problem,
                 what: &finding.what,
                 advice: &finding.advice,
-                commands: &finding.commands[..finding.commands.len().min(2)],
+                commands: finding
+                    .commands
+                    .iter()
+                    .take(3)
+                    .filter_map(|line| shlex::split(line))
+                    .collect(),
                 objects: finding
                     .object_ids
                     .iter()

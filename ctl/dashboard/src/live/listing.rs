@@ -10,6 +10,8 @@ use super::{
     tables::{Kind, Phase},
 };
 
+/// How often it is checked whether a browser has connected.
+pub const IDLE_INTERVAL: Duration = Duration::from_millis(200);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A list may read all tasks. The next one comes after this many times its duration.
 const DELAY_FACTOR: u32 = 50;
@@ -25,9 +27,12 @@ pub async fn follow<F: Future<Output = Option<Value>>>(
 ) {
     loop {
         let began = Instant::now();
-        if live.has_browsers()
-            && let Ok(Some(rows)) = timeout(LIST_TIMEOUT, list()).await
-        {
+        if !live.has_browsers() {
+            live.change(|tables| tables.remove(kind, "all"));
+            sleep(IDLE_INTERVAL).await;
+            continue;
+        }
+        if let Ok(Some(rows)) = timeout(LIST_TIMEOUT, list()).await {
             live.change(|tables| tables.set(kind, "all", 0, Phase::default(), &rows));
         } else {
             live.change(|tables| tables.remove(kind, "all"));

@@ -6,6 +6,7 @@ mod certificates;
 mod deployment;
 mod findings;
 mod follow;
+mod health;
 mod history;
 mod listing;
 mod machines;
@@ -82,6 +83,7 @@ impl Live {
         tasks.spawn(timeline::run(live.clone(), backend.clone()));
         tasks.spawn(poll::ask_leader(live.clone(), backend));
         tasks.spawn(findings::run(live.clone(), channel.clone()));
+        tasks.spawn(health::run(live.clone(), channel.clone()));
         tasks.spawn(volumes::run(live.clone(), channel.clone()));
         tasks.spawn(certificates::run(live.clone(), channel.clone()));
         tasks.spawn(poll::run(live.clone(), channel));

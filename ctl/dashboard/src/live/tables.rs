@@ -30,6 +30,10 @@ pub enum Kind {
     Shortage,
     /// The findings of `skep doctor`, in one row.
     Finding,
+    /// How each service is doing, in one row.
+    Health,
+    /// The scheduled backups of each manager, in one row.
+    Backup,
     /// The local volumes of all nodes, in one row.
     Volume,
     /// The certificates of services, in one row.

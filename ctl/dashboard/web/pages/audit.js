@@ -21,7 +21,7 @@ const whole = (text) => h('bdi', { title: text }, text);
 
 /** @type {import('../table.js').Column<Row>[]} */
 const COLUMNS = [
-  { name: 'Time', rank: 2, width: '16%', cell: (row) => time(Date.parse(row.Time)) },
+  { name: 'Time', rank: 2, width: '200px', cell: (row) => time(Date.parse(row.Time)) },
   { name: 'User', rank: 1, width: '13%', cell: (row) => whole(row.User) },
   { name: 'From', rank: 3, width: '15%', cell: (row) => whole(row.Source) },
   { name: 'Action', rank: 1, width: '14%', cell: (row) => whole(row.Action) },

@@ -1,6 +1,8 @@
 // The host names of services, with their certificates.
 
 /** @import {Certificate} from '../types.js' */
+import { certificateActions } from '../actions/resources.js';
+import { rowActions } from '../dialog.js';
 import { h } from '../dom.js';
 import { filterField, heading, matcher } from '../parts.js';
 import { chosen } from '../route.js';
@@ -20,7 +22,8 @@ const COLUMNS = [
     cell: ({ expires }) => (expires ? new Date(expires).toISOString().slice(0, 10) : ''),
     sort: ({ expires }) => expires,
   },
-  { name: 'Problem', rank: 2, width: '35%', cell: ({ problem }) => h('span', { title: problem }, problem) },
+  { name: 'Problem', rank: 2, cell: ({ problem }) => problem },
+  { name: 'Actions', rank: 2, width: '100px', cell: (row) => rowActions(certificateActions(row)) },
 ];
 
 export function certificatesPage() {

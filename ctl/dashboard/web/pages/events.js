@@ -22,15 +22,6 @@ function level({ kind, action, changes }) {
   return action === 'remove' ? 'off' : 'ok';
 }
 
-const NAMES = /** @type {Record<string, string>} */ ({
-  updatestate: 'update',
-  replicas: 'replicas',
-  image: 'image',
-  state: 'state',
-  role: 'role',
-  availability: 'availability',
-});
-
 /** What has changed: "image nginx:1 → nginx:2". @param {Record<string, string>} changes */
 function changed(changes) {
   const names = new Set(
@@ -44,7 +35,11 @@ function changed(changes) {
       const [before, after] = [changes[`${name}.old`], changes[`${name}.new`]].map((value) =>
         value?.replace(/@sha256:.*/, '').replace('_', ' '),
       );
-      return `${NAMES[name] ?? name} ${before && name !== 'updatestate' ? `${before} → ` : ''}${after ?? 'none'}`;
+      if (name === 'updatestate')
+        return after?.startsWith('rollback')
+          ? after
+          : `update ${after === 'updating' ? 'started' : (after ?? 'replaced')}`;
+      return `${name} ${before ? `${before} → ` : ''}${after ?? 'none'}`;
     })
     .join(', ');
 }

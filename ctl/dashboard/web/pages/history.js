@@ -1,12 +1,12 @@
 // The revisions of a service, and the runs of a scheduled job.
 
 /** @import {Service} from '../types.js' */
-import { revisionActions } from '../actions.js';
+import { revisionActions } from '../actions/services.js';
 import { ask, jsonLines } from '../command.js';
 import { rowActions } from '../dialog.js';
 import { isScheduled } from '../health.js';
 import { now } from '../live.js';
-import { nothing, section } from '../parts.js';
+import { imageName, nothing, section } from '../parts.js';
 import { table } from '../table.js';
 
 /** A row as a command of `skep` prints it. @typedef {{id: string} & Record<string, any>} Row */
@@ -45,7 +45,7 @@ export const revisions = (service) =>
     column('Number', 1, '10%', 'ID'),
     column('Created', 2, '15%', 'CreatedAt'),
     column('State', 1, '15%', 'Status'),
-    column('Image', 1, '25%', 'Image'),
+    { name: 'Image', rank: 1, width: '25%', cell: (row) => imageName(row.Image.split('@')[0]) },
     column('Changes', 3, '20%', 'Changes'),
     {
       name: 'Actions',

@@ -7,7 +7,7 @@ import { choice, filterField, heading, matcher, nothing } from '../parts.js';
 import { chosen, choose } from '../route.js';
 import { swarm } from '../swarm.js';
 import { byName } from '../table.js';
-import { clock, number } from '../words.js';
+import { clock, plural } from '../words.js';
 import { nameOf } from './tasks.js';
 
 /** @typedef {{number: number, at: number, task: string, kind: string, text: string}} LogLine */
@@ -100,7 +100,7 @@ export function logsPage() {
   return [
     heading(
       'Logs',
-      log.subject && h('span.count', null, `${number(found.length)} lines`),
+      log.subject && h('span.count', null, plural(found.length, 'line')),
       found.length > 0 && h('button', { type: 'button', on: { click: () => save(found) } }, icon('down'), 'Save'),
     ),
     h(

@@ -2,7 +2,7 @@
 
 /** @import {Member} from '../types.js' */
 
-import { nodeActions } from '../actions.js';
+import { nodeActions } from '../actions/nodes.js';
 import { rowActions } from '../dialog.js';
 import { h } from '../dom.js';
 import { leader, quorum } from '../health.js';

@@ -2,7 +2,7 @@
 
 /** @import {Network} from '../types.js' */
 
-import { networkActions, usersOf } from '../actions.js';
+import { networkActions, usersOf } from '../actions/resources.js';
 import { rowActions } from '../dialog.js';
 import { h } from '../dom.js';
 import { glyph } from '../icons.js';

@@ -1,22 +1,22 @@
 // One node, with its tasks.
 
-import { nodeActions } from '../actions.js';
+import { nodeActions } from '../actions/nodes.js';
 import { actionButton } from '../dialog.js';
 import { h } from '../dom.js';
 import { nodeHealth, reservedOn } from '../health.js';
 import { facts, heading, labelList, nothing, section, status, usage, when } from '../parts.js';
 import { path } from '../route.js';
 import { may } from '../session.js';
-import { swarm, tasksOnNode } from '../swarm.js';
+import { find, swarm, tasksOnNode } from '../swarm.js';
 import { count, table } from '../table.js';
 import { RUNNING, bytes, cpus, time } from '../words.js';
 import { roleOf } from './nodes.js';
-import { TASK_COLUMNS, inOrder } from './tasks.js';
+import { inOrder, taskColumns } from './tasks.js';
 import { usagePlots } from './usage.js';
 
-/** @param {string} given The ID of the node, or of its paired daemon. */
+/** @param {string} given The ID or name of the node, or the ID of its paired daemon. */
 export function nodePage(given) {
-  const node = swarm.tables.node.get(given) ?? [...swarm.tables.node.values()].find(({ daemon }) => daemon === given);
+  const node = find(swarm.tables.node, given) ?? [...swarm.tables.node.values()].find(({ daemon }) => daemon === given);
   if (!node) return nothing('This node is not in the swarm (any more). ', h('a', { href: path('nodes') }, 'All nodes'));
   const { id } = node;
   const used = reservedOn(id);
@@ -45,7 +45,7 @@ export function nodePage(given) {
       count(tasks.filter((task) => task.state <= RUNNING).length, tasks.length, 'tasks'),
       table(
         'Tasks',
-        TASK_COLUMNS.filter((column) => column.name !== 'Node'),
+        taskColumns(`--node=${id}`).filter((column) => column.name !== 'Node'),
         tasks,
         'It has no tasks.',
       ),

@@ -5,11 +5,13 @@
 
 import { h } from '../dom.js';
 import { nodeHealth, reservedOn } from '../health.js';
-import { choice, filterField, heading, labelText, matcher, status, usage } from '../parts.js';
+import { choice, filterField, heading, labelText, matcher, status } from '../parts.js';
 import { chosen, path } from '../route.js';
+import { may } from '../session.js';
 import { computed, swarm } from '../swarm.js';
 import { byName, count, table } from '../table.js';
 import { bytes, cpus } from '../words.js';
+import { usageColumns } from './usage.js';
 
 const LEVELS = ['bad', 'warn', 'busy', 'ok', 'off'];
 
@@ -29,14 +31,14 @@ const COLUMNS = [
   {
     name: 'Name',
     rank: 1,
-    width: '20%',
+    width: '15%',
     cell: (node) => h('a', { href: path('nodes', node.id) }, h('bdi', null, node.name || node.id)),
     sort: (node) => node.name,
   },
   {
     name: 'State',
     rank: 1,
-    width: '15%',
+    width: '12%',
     cell: (node) => status(nodeHealth(node).level, nodeHealth(node).text),
     sort: (node) => LEVELS.indexOf(nodeHealth(node).level),
   },
@@ -50,20 +52,13 @@ const COLUMNS = [
     sort: (node) => used(node).running,
   },
   {
-    name: 'CPU',
+    name: 'Reserved',
     rank: 3,
-    width: '15%',
-    cell: (node) => usage(used(node).cpu, node.cpu, cpus),
-    sort: (node) => used(node).cpu / (node.cpu || 1),
+    cell: (node) =>
+      `${cpus(used(node).cpu)} of ${cpus(node.cpu)} CPUs, ${bytes(used(node).memory)} of ${bytes(node.memory)}`,
+    sort: (node) => Math.max(used(node).cpu / (node.cpu || 1), used(node).memory / (node.memory || 1)),
   },
-  {
-    name: 'Memory',
-    rank: 3,
-    width: '19%',
-    cell: (node) => usage(used(node).memory, node.memory, bytes),
-    sort: (node) => used(node).memory / (node.memory || 1),
-  },
-  { name: 'Version', rank: 3, width: '14%', cell: (node) => node.engine, sort: (node) => node.engine },
+  { name: 'Version', rank: 3, width: '11%', cell: (node) => node.engine, sort: (node) => node.engine },
 ];
 
 /** @type {Record<string, (node: SwarmNode) => boolean>} */
@@ -100,5 +95,10 @@ export const nodesPage = () => [
       ['off', 'Drained or paused'],
     ]),
   ),
-  table('Nodes', COLUMNS, found(), 'No node matches the filter.'),
+  table(
+    'Nodes',
+    may('view') ? COLUMNS.toSpliced(4, 0, ...usageColumns('node')) : COLUMNS,
+    found(),
+    'No node matches the filter.',
+  ),
 ];

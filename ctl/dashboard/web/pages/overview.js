@@ -2,7 +2,8 @@
 
 /** @import {Problem} from '../problems.js' */
 
-import { generalActions } from '../actions.js';
+import { generalActions } from '../actions/services.js';
+import { deployActions } from '../actions/stacks.js';
 import { actionButton } from '../dialog.js';
 import { h } from '../dom.js';
 import {
@@ -28,6 +29,16 @@ import { ASSIGNED, RUNNING, bytes, cpus, number, plural } from '../words.js';
 const HINTS_MAX = 6;
 const FAILURES_SHOWN = 8;
 
+/** @param {import('../remedies.js').Remedy} remedy */
+function remedyView({ name, href, action }) {
+  if (action) return actionButton(action, true);
+  return href ? h('a.button.small', { href }, name) : h('code', null, name);
+}
+
+/** @param {Problem[]} list */
+export const problemList = (list) =>
+  list.length > 0 && h('ul.problems', { 'aria-label': 'Problems' }, list.map(problemLine));
+
 /** @param {Problem} problem */
 const problemLine = (problem) =>
   h(
@@ -35,8 +46,7 @@ const problemLine = (problem) =>
     { key: problem.key },
     glyph(problem.level),
     h('div', null, h('a', { href: problem.href }, h('bdi', null, problem.title)), h('p', null, problem.detail)),
-    h('span'),
-    problem.action ? actionButton(problem.action, true) : h('span'),
+    h('div.remedies', null, problem.remedies?.map(remedyView)),
   );
 
 const numbers = computed((tables) => {
@@ -157,13 +167,13 @@ function tiles() {
     ),
     tile(
       'CPU reserved',
-      path('nodes', '', { sort: '-CPU' }),
+      path('nodes', '', { sort: '-Reserved' }),
       cpu ? `${Math.round((100 * cpuUsed) / cpu)} %` : '–',
       usage(cpuUsed, cpu, cpus),
     ),
     tile(
       'Memory reserved',
-      path('nodes', '', { sort: '-Memory' }),
+      path('nodes', '', { sort: '-Reserved' }),
       memory ? `${Math.round((100 * memoryUsed) / memory)} %` : '–',
       usage(memoryUsed, memory, bytes),
     ),
@@ -201,16 +211,17 @@ export function overviewPage() {
   const bad = now.filter((problem) => problem.level === 'bad').length;
   const name = leader()?.name;
   const isUsed = swarm.tables.service.size > 0;
-  const checked = isUsed ? (now.length ? plural(now.length, 'warning') : 'Everything runs') : 'No services yet';
+  const running = numbers().services.busy ? 'No problems' : 'Everything runs';
+  const checked = isUsed ? (now.length ? plural(now.length, 'warning') : running) : 'No services yet';
   const calm = swarm.tables.finding.has('all') ? checked : 'Not checked yet';
   const title = bad ? `${plural(bad, 'problem')} now` : outage() ? 'Last known state' : calm;
   return [
     heading(
       title,
       h('span.count', null, name ? `led by ${name}` : 'no leader'),
-      !isUsed && generalActions().map((action) => actionButton(action)),
+      !isUsed && [...deployActions(), ...generalActions().slice(0, 1)].map((action) => actionButton(action)),
     ),
-    now.length > 0 && h('ul.problems', { 'aria-label': 'Problems' }, now.map(problemLine)),
+    problemList(now),
     tiles(),
     h(
       'div.columns',

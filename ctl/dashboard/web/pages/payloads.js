@@ -1,9 +1,9 @@
-// Secrets and configs, and who uses them. Their content does not come to the browser.
+// Secrets and configs, and who uses them.
 
 /** @import {Named} from '../types.js' */
 
-import { payloadActions, usersOf } from '../actions.js';
-import { rowActions } from '../dialog.js';
+import { newPayloadActions, payloadActions, usersOf } from '../actions/resources.js';
+import { actionButton, rowActions } from '../dialog.js';
 import { h } from '../dom.js';
 import { choice, filterField, heading, labelList, labelText, matcher, when } from '../parts.js';
 import { chosen } from '../route.js';
@@ -11,6 +11,10 @@ import { swarm } from '../swarm.js';
 import { byName, count, table } from '../table.js';
 import { capitalized } from '../words.js';
 import { users } from './networks.js';
+
+/** Without the configs in which Skep keeps the history of stacks. @param {'secret' | 'config'} kind */
+export const ownPayloads = (kind) =>
+  [...swarm.tables[kind].values()].filter(({ labels }) => !labels['skep.stack.deployment']);
 
 /** @param {'secret' | 'config'} kind */
 function payloadsPage(kind) {
@@ -33,21 +37,25 @@ function payloadsPage(kind) {
     {
       name: 'Created',
       rank: 2,
-      width: '12%',
+      width: '120px',
       cell: (object) => when(object.created),
       sort: (object) => -object.created,
     },
     { name: 'Labels', rank: 3, width: '24%', cell: (object) => labelList(object.labels) },
-    { name: 'Actions', rank: 2, width: '100px', cell: (object) => rowActions(payloadActions(kind, object)) },
+    { name: 'Actions', rank: 1, width: '100px', cell: (object) => rowActions(payloadActions(kind, object)) },
   ];
   const matches = matcher(chosen('q'));
-  const all = [...swarm.tables[kind].values()].sort(byName);
+  const all = ownPayloads(kind).sort(byName);
   const isShown = (/** @type {Named} */ object) => chosen('show') !== 'unused' || !usersOf(kind, object.id).length;
   const rows = all.filter(
     (object) => isShown(object) && matches(`${object.name} ${object.id} ${object.stack} ${labelText(object.labels)}`),
   );
   return [
-    heading(`${capitalized(kind)}s`, count(rows.length, all.length, `${kind}s`)),
+    heading(
+      `${capitalized(kind)}s`,
+      count(rows.length, all.length, `${kind}s`),
+      newPayloadActions(kind).map((action) => actionButton(action)),
+    ),
     h(
       'div.filters',
       null,
@@ -57,12 +65,7 @@ function payloadsPage(kind) {
         ['unused', 'Unused'],
       ]),
     ),
-    table(
-      `${capitalized(kind)}s`,
-      columns,
-      rows,
-      all.length ? `No ${kind} matches the filter.` : `No ${kind}s. Create one with skep ${kind} create.`,
-    ),
+    table(`${capitalized(kind)}s`, columns, rows, all.length ? `No ${kind} matches the filter.` : `No ${kind}s.`),
   ];
 }
 

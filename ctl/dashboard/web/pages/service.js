@@ -1,24 +1,23 @@
 // One service: how its tasks are, why some do not run, its update, and what the update changed.
 
-/** @import {Service} from '../types.js' */
-/** @import {Health} from '../health.js' */
+/** @import {Health, Service} from '../types.js' */
 
-import { serviceActions, serviceCalled } from '../actions.js';
-import { ask } from '../command.js';
+import { serviceActions, serviceCalled } from '../actions/services.js';
 import { actionButton } from '../dialog.js';
-import { differences } from '../difference.js';
 import { h } from '../dom.js';
 import { isCurrent, isScheduled, replicas, serviceHealth } from '../health.js';
-import { facts, heading, labelList, linkTo, nothing, section, shares, status, when } from '../parts.js';
+import { facts, heading, imageName, labelList, linkTo, nothing, section, shares, status, when } from '../parts.js';
 import { path } from '../route.js';
 import { may } from '../session.js';
-import { swarm, tasksOfService } from '../swarm.js';
+import { find, swarm, tasksOfService } from '../swarm.js';
 import { count, table } from '../table.js';
-import { FAILED, REJECTED, RUNNING, bytes, capitalized, cpus } from '../words.js';
+import { terminalButton } from '../terminal.js';
+import { FAILED, REJECTED, RUNNING, capitalized } from '../words.js';
 import { explanation } from './explanation.js';
 import { revisions, runs } from './history.js';
 import { portText } from './services.js';
-import { TASK_COLUMNS, inOrder } from './tasks.js';
+import { specSections } from './spec.js';
+import { inOrder, taskColumns } from './tasks.js';
 import { usagePlots } from './usage.js';
 
 /** Old and new versions side by side, until the update is over. @param {Service} service @param {Health} health */
@@ -54,7 +53,7 @@ function versions(service, health) {
           'li',
           { key: version },
           h('b', null, version === service.version ? 'New' : 'Old'),
-          h('bdi', null, image),
+          imageName(image),
           shares([{ level: version === service.version ? 'ok' : 'plain', count: running }], Math.max(1, health.wanted)),
           h(
             'span',
@@ -71,53 +70,15 @@ function versions(service, health) {
   );
 }
 
-/** @param {Service} service */
-function changes(service) {
-  if (!service.has_previous) return null;
-  const { value, error } = ask(['service', 'inspect', '--format=json', service.id], service.version);
-  const found = value ? differences(value.PreviousSpec, value.Spec) : [];
-  return section(
-    'Changed by the last update',
-    null,
-    error && h('p.failure', null, error),
-    value && !found.length && nothing('Nothing: its tasks were replaced without changes.'),
-    found.length > 0 &&
-      h(
-        'table.difference',
-        { 'aria-label': 'Differences' },
-        h(
-          'thead',
-          null,
-          h(
-            'tr',
-            null,
-            ['Setting', 'Before', 'Now'].map((name) => h('th', { scope: 'col' }, name)),
-          ),
-        ),
-        h(
-          'tbody',
-          null,
-          found.map(({ name, before, after }) =>
-            h(
-              'tr',
-              { key: name },
-              h('th', { scope: 'row' }, name),
-              h('td', null, before === undefined ? '–' : h('del', null, before)),
-              h('td', null, after === undefined ? '–' : h('ins', null, after)),
-            ),
-          ),
-        ),
-      ),
-  );
-}
-
-/** @param {string} id */
-export function servicePage(id) {
-  const service = swarm.tables.service.get(id);
+/** @param {string} given its ID or name */
+export function servicePage(given) {
+  const service = find(swarm.tables.service, given);
   if (!service)
     return nothing('This service does not exist (any more). ', h('a', { href: path('services') }, 'All services'));
+  const { id } = service;
   const health = serviceHealth(service);
   const tasks = inOrder(tasksOfService(id));
+  const current = tasks.filter(isCurrent);
   const named = (/** @type {'secret' | 'config'} */ kind) =>
     service[/** @type {'secrets'} */ (`${kind}s`)].map((one) => swarm.tables[kind].get(one)?.name ?? one).join(', ');
   return [
@@ -125,6 +86,7 @@ export function servicePage(id) {
       service.name,
       status(health.level, `${health.text}, ${replicas(service)}`),
       may('logs', service.stack) && h('a.button', { href: path('logs', '', { service: id }) }, 'Logs'),
+      terminalButton(current),
       ...serviceActions(service).map((action) => actionButton(action)),
     ),
     versions(service, health),
@@ -133,7 +95,7 @@ export function servicePage(id) {
       Object.keys(service.labels).some((key) => key.startsWith('skep.'))) &&
       explanation(
         serviceCalled(service),
-        `${service.updated} ${health.current.length} ${health.running} ${health.why}`,
+        `${service.updated} ${health.text} ${health.running} ${tasks[0]?.id} ${tasks[0]?.message}`,
       ),
     facts([
       ['Image', service.image],
@@ -152,25 +114,20 @@ export function servicePage(id) {
       ['Secrets', named('secret')],
       ['Configs', named('config')],
       ['Constraints', service.constraints.join(', ')],
-      [
-        'Reserved by each task',
-        [service.cpu ? `${cpus(service.cpu)} CPU` : '', service.memory ? bytes(service.memory) : '']
-          .filter(Boolean)
-          .join(', '),
-      ],
+
       ['Stack', service.stack && h('a', { href: path('stacks', service.stack) }, service.stack)],
       ['Created', when(service.created)],
       ['ID', h('code', null, id)],
       ['Labels', labelList(service.labels)],
     ]),
+    h('div.sections', { key: 'spec' }, specSections(service)),
     usagePlots(id),
-    changes(service),
     runs(service),
     revisions(service),
     section(
       'Tasks',
-      count(health.current.length, tasks.length, 'tasks'),
-      table('Tasks', TASK_COLUMNS, tasks, 'It has no tasks.'),
+      count(current.length, tasks.length, 'tasks'),
+      table('Tasks', taskColumns(id), tasks, 'It has no tasks.'),
     ),
   ];
 }

@@ -3,11 +3,11 @@
 /** @import {Service} from '../types.js' */
 /** @import {Column} from '../table.js' */
 
-import { generalActions } from '../actions.js';
+import { generalActions } from '../actions/services.js';
 import { actionButton } from '../dialog.js';
 import { h } from '../dom.js';
 import { replicas, serviceHealth } from '../health.js';
-import { choice, filterField, heading, labelText, matcher, status, when } from '../parts.js';
+import { choice, filterField, heading, imageName, labelText, matcher, status, when } from '../parts.js';
 import { isSingle, isUnchecked } from '../problems.js';
 import { chosen, path } from '../route.js';
 import { swarm } from '../swarm.js';
@@ -49,14 +49,14 @@ export const SERVICE_COLUMNS = [
     name: 'Image',
     rank: 2,
     width: '25%',
-    cell: (service) => h('bdi', null, service.image),
+    cell: (service) => imageName(service.image),
     sort: (service) => service.image,
   },
   { name: 'Ports', rank: 3, width: '12%', cell: portText },
   {
     name: 'Changed',
     rank: 3,
-    width: '10%',
+    width: '120px',
     cell: (service) => when(service.updated),
     sort: (service) => service.updated,
   },

@@ -2,7 +2,7 @@
 
 /** @import {Deployment, Service} from '../types.js' */
 
-import { deploymentActions, runningDeploymentActions, stackActions } from '../actions.js';
+import { deployActions, deploymentActions, runningDeploymentActions, stackActions } from '../actions/stacks.js';
 import { ask, jsonLines } from '../command.js';
 import { actionButton, rowActions } from '../dialog.js';
 import { h } from '../dom.js';
@@ -12,7 +12,7 @@ import { filterField, heading, matcher, nothing, section, status } from '../part
 import { chosen, path } from '../route.js';
 import { computed, grouped } from '../swarm.js';
 import { byName, count, table } from '../table.js';
-import { MINUTE, number } from '../words.js';
+import { MINUTE, number, plural } from '../words.js';
 import { SERVICE_COLUMNS } from './services.js';
 
 /** @typedef {{id: string, name: string, services: Service[], deployments: Deployment[]}} Stack */
@@ -77,9 +77,13 @@ export function stacksPage() {
   const matches = matcher(chosen('q'));
   const rows = stacks().filter((stack) => matches(stack.name));
   return [
-    heading('Stacks', count(rows.length, stacks().length, 'stacks')),
+    heading(
+      'Stacks',
+      count(rows.length, stacks().length, 'stacks'),
+      deployActions().map((action) => actionButton(action)),
+    ),
     h('div.filters', null, filterField('Name')),
-    table('Stacks', COLUMNS, rows, 'No stacks. Deploy one with skep stack deploy.'),
+    table('Stacks', COLUMNS, rows, 'No stacks.'),
   ];
 }
 
@@ -136,7 +140,7 @@ function progress({ name, deployments }) {
   return section(
     title,
     rowActions(runningDeploymentActions(name)),
-    h('p', null, `${number(running.converged)} of ${number(running.services)} services converged${waiting}`),
+    h('p', null, `${number(running.converged)} of ${plural(running.services, 'service')} converged${waiting}`),
     table('Services that have not converged', PENDING_COLUMNS, rows, 'Starting.'),
   );
 }

@@ -8,7 +8,8 @@ import { may } from '../session.js';
 import { swarm, tasksOfService } from '../swarm.js';
 import { section } from '../parts.js';
 import { table } from '../table.js';
-import { RUNNING, bytes, cpus } from '../words.js';
+import { terminalButton } from '../terminal.js';
+import { RUNNING, resources } from '../words.js';
 import { explanation } from './explanation.js';
 import { TASK_COLUMNS, nameOf, taskState } from './tasks.js';
 
@@ -25,6 +26,7 @@ export function taskPage(id) {
       taskState(task),
       may('logs', swarm.tables.service.get(task.service)?.stack) &&
         h('a.button', { href: path('logs', '', { task: id }) }, 'Logs'),
+      terminalButton([task]),
     ),
     task.message && h('p.lead', null, task.message),
     isCurrent(task) && task.state !== RUNNING && explanation(id, `${task.state} ${task.message}`),
@@ -33,10 +35,7 @@ export function taskPage(id) {
       ['Node', linkTo('node', task.node)],
       ['Image', task.image],
       ['In this state since', when(task.at)],
-      [
-        'Reserves',
-        [task.cpu ? `${cpus(task.cpu)} CPU` : '', task.memory ? bytes(task.memory) : ''].filter(Boolean).join(', '),
-      ],
+      ['Reserves', resources(task.cpu, task.memory)],
       ['ID', h('code', null, id)],
     ]),
     section(

@@ -5,11 +5,15 @@
 
 import { h } from '../dom.js';
 import { isCurrent } from '../health.js';
-import { choice, filterField, heading, linkTo, matcher, status, when } from '../parts.js';
+import { choice, filterField, heading, imageName, linkTo, matcher, status, when } from '../parts.js';
 import { chosen, path } from '../route.js';
 import { computed, swarm } from '../swarm.js';
 import { byName, count, table } from '../table.js';
 import { ASSIGNED, COMPLETE, FAILED, REJECTED, RUNNING, stateOf, taskName } from '../words.js';
+import { usageColumns } from './usage.js';
+
+/** The usage of more tasks than this is shown only for one service or node. */
+const MEASURED_MAX = 5_000;
 
 /** @param {Task} task */
 export const nameOf = (task) =>
@@ -49,16 +53,19 @@ export const TASK_COLUMNS = [
   {
     name: 'Name',
     rank: 1,
-    width: '20%',
+    width: '16%',
     cell: (task) => h('a', { href: path('tasks', task.id) }, h('bdi', null, nameOf(task))),
     sort: nameRank,
   },
-  { name: 'State', rank: 1, width: '12%', cell: taskState, sort: (task) => task.state },
-  { name: 'Since', rank: 2, width: '10%', cell: (task) => when(task.at), sort: (task) => -task.at },
-  { name: 'Node', rank: 2, width: '14%', cell: (task) => linkTo('node', task.node), sort: (task) => rankOf(task.node) },
-  { name: 'Image', rank: 3, width: '18%', cell: (task) => h('bdi', null, task.image), sort: (task) => task.image },
-  { name: 'Message', rank: 2, width: '26%', cell: (task) => h('bdi', { title: task.message }, task.message) },
+  { name: 'State', rank: 1, width: '110px', cell: taskState, sort: (task) => task.state },
+  { name: 'Since', rank: 2, width: '120px', cell: (task) => when(task.at), sort: (task) => -task.at },
+  { name: 'Node', rank: 2, width: '11%', cell: (task) => linkTo('node', task.node), sort: (task) => rankOf(task.node) },
+  { name: 'Image', rank: 3, width: '14%', cell: (task) => imageName(task.image), sort: (task) => task.image },
+  { name: 'Message', rank: 2, cell: (task) => h('bdi', { title: task.message }, task.message) },
 ];
+
+/** With usage. @param {...string} subject as for `usageColumns` */
+export const taskColumns = (...subject) => TASK_COLUMNS.toSpliced(4, 0, ...usageColumns('task', ...subject));
 
 /** Those that should run first, then by name, the newest first. @param {Task[]} tasks */
 export function inOrder(tasks) {
@@ -101,6 +108,11 @@ export function tasksPage() {
         ['all', 'With history'],
       ]),
     ),
-    table('Tasks', TASK_COLUMNS, rows, 'No task matches the filter.'),
+    table(
+      'Tasks',
+      swarm.tables.task.size > MEASURED_MAX ? TASK_COLUMNS : taskColumns(),
+      rows,
+      'No task matches the filter.',
+    ),
   ];
 }

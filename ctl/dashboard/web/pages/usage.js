@@ -7,7 +7,7 @@ import { h } from '../dom.js';
 import { now } from '../live.js';
 import { nothing, section } from '../parts.js';
 import { plotOf } from '../plot.js';
-import { bytes } from '../words.js';
+import { bytes, cpus } from '../words.js';
 
 /** @typedef {{at: number} & Record<string, number>} Point */
 
@@ -24,6 +24,39 @@ const points = (text) => jsonLines(text).map((row) => ({ ...row, at: Date.parse(
 
 /** @param {string} name @param {string} level @param {string} field */
 const series = (name, level, field) => ({ name, level, value: (/** @type {Point} */ point) => point[field] });
+
+/** @param {string} text */
+const byId = (text) => new Map(jsonLines(text).map((row) => [row.ID, row]));
+
+/**
+ * The columns with what tasks or nodes use now. They are empty where a node reports nothing.
+ * @param {'task' | 'node'} by
+ * @param {...string} subject The ID of a service, or `--node=ID`; nothing for all.
+ * @returns {import('../table.js').Column<{id: string}>[]}
+ */
+export function usageColumns(by, ...subject) {
+  const { value } = ask(
+    ['stats', '--no-stream', '--format=json', `--by=${by}`, ...subject],
+    Math.floor(now() / INTERVAL),
+    byId,
+  );
+  /** @type {[string, string, (value: number) => string][]} */
+  const columns = [
+    ['CPU used', 'NanoCPUs', cpus],
+    ['Memory used', 'MemoryBytes', bytes],
+  ];
+  return columns.map(([name, field, written]) => {
+    const sort = (/** @type {{id: string}} */ { id }) => value?.get(id)?.[field] ?? -1;
+    return {
+      name,
+      rank: 2,
+      width: '104px',
+      isNumber: true,
+      sort,
+      cell: (row) => (sort(row) < 0 ? '' : written(sort(row))),
+    };
+  });
+}
 
 /** @param {string} subject The ID of a service, or `--node=ID`. */
 export function usagePlots(subject) {

@@ -2,6 +2,8 @@
 
 /** @import {Volume} from '../types.js' */
 
+import { volumeActions } from '../actions/volumes.js';
+import { rowActions } from '../dialog.js';
 import { h } from '../dom.js';
 import { filterField, heading, matcher, when } from '../parts.js';
 import { chosen } from '../route.js';
@@ -11,8 +13,8 @@ import { bytes } from '../words.js';
 
 /** @type {import('../table.js').Column<Volume>[]} */
 const COLUMNS = [
-  { name: 'Name', rank: 1, width: '20%', cell: (volume) => volume.name, sort: (volume) => volume.name },
-  { name: 'Node', rank: 1, width: '14%', cell: (volume) => h('bdi', null, volume.node), sort: (volume) => volume.node },
+  { name: 'Name', rank: 1, width: '16%', cell: (volume) => volume.name, sort: (volume) => volume.name },
+  { name: 'Node', rank: 1, width: '10%', cell: (volume) => h('bdi', null, volume.node), sort: (volume) => volume.node },
   {
     name: 'Size',
     rank: 2,
@@ -20,16 +22,17 @@ const COLUMNS = [
     cell: ({ size }) => (size === null ? '' : bytes(size)),
     sort: ({ size }) => size ?? 0,
   },
-  { name: 'Pinned', rank: 2, width: '8%', cell: (volume) => (volume.is_pinned ? 'yes' : 'no') },
-  { name: 'Used by', rank: 3, width: '19%', cell: (volume) => volume.services.join(', ') },
+  { name: 'Pinned', rank: 2, width: '64px', cell: (volume) => (volume.is_pinned ? 'yes' : 'no') },
+  { name: 'Used by', rank: 3, width: '12%', cell: (volume) => volume.services.join(', ') },
   {
     name: 'Last backup',
-    rank: 2,
-    width: '12%',
+    rank: 3,
+    width: '120px',
     cell: (volume) => (volume.last_backup === 0 ? 'never' : when(volume.last_backup ?? 0)),
     sort: (volume) => volume.last_backup ?? 0,
   },
-  { name: 'Status', rank: 1, width: '18%', cell: (volume) => volume.status },
+  { name: 'Status', rank: 2, cell: (volume) => volume.status },
+  { name: 'Actions', rank: 1, width: '216px', cell: (volume) => rowActions(volumeActions(volume)) },
 ];
 
 export function volumesPage() {

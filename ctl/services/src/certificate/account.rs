@@ -50,7 +50,8 @@ impl Account {
             self.options.register(&session.connection).await?;
         }
         let account = super::list(&session.connection, Default::default()).await?.account;
-        let account = account.ok_or_else(|| Failure::Invalid("the swarm has no account that you may see; an administrator creates one with --email".into()))?;
+        let why = "the swarm has no account that you may see; an administrator creates one";
+        let account = account.ok_or_else(|| Failure::Invalid(format!("{why} with --email")))?;
         let lines = [
             ("Directory:", account.directory),
             ("Account:", account.url),

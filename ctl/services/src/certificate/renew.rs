@@ -47,7 +47,11 @@ impl Renew {
             let name = summary.name.clone();
             let request =
                 session.connection.request(RenewCertificateRequest { name: name.clone() });
-            match session.connection.certificates().renew_certificate(request).await {
+            let reply = session.connection.certificates().renew_certificate(request).await;
+            if let (Ok(reply), [_]) = (&reply, &self.names[..]) {
+                super::warn(&reply.get_ref().warnings);
+            }
+            match reply {
                 Ok(_) if self.detach => session.output.line(name)?,
                 Ok(_) => {
                     open.insert(name, summary);

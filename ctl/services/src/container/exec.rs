@@ -10,7 +10,7 @@ use futures::{StreamExt as _, stream};
 use serde_json::Value;
 use skep_client::{
     backend::Backend,
-    containers::{self, FrameReceiver},
+    containers::{self, DETACH_KEYS, FrameReceiver},
 };
 use skep_ctl_base::{
     console::Stream,
@@ -45,8 +45,7 @@ const RESIZE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay before a size that did not reach the engine is sent again.
 const RESIZE_RETRY_DELAY: Duration = Duration::from_secs(1);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The engine always has keys that detach. Its default would hold back Ctrl-P, which shells need.
-const DETACH_KEYS: &str = "ctrl-@,ctrl-_,ctrl-@,ctrl-_";
+
 /// The exit code after SIGKILL.
 const KILLED: u8 = 137;
 

@@ -17,6 +17,7 @@ use super::{
     follow::RolloutOptions,
     images::{self, ResolveImage},
 };
+use crate::service::registry::is_resolving_by_default;
 
 /// Create or update a stack from a Compose file
 ///
@@ -55,7 +56,8 @@ impl Deploy {
         Deploy {
             files: Files::only(file),
             prune: false,
-            resolve_image: None,
+            // A new digest would restart the proxy unasked.
+            resolve_image: is_resolving_by_default().then_some(ResolveImage::Changed),
             with_registry_auth: false,
             rollout,
             stack: Some(stack.to_owned()),

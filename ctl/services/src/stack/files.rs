@@ -1,9 +1,12 @@
 //! The Compose files that a command is given.
 
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
-use skep_ctl_base::errors::{Failure, one_line};
-use skep_stack::{Project, Source, load};
+use skep_ctl_base::{
+    console::uploads,
+    errors::{Failure, one_line},
+};
+use skep_stack::{Project, Source, load, load_uploaded};
 
 const HEADING: &str = "Compose file";
 
@@ -42,16 +45,16 @@ impl Files {
     pub(crate) fn read(self) -> Result<Project, Failure> {
         let source = Source {
             files: self.files,
-            env: std::env::vars_os()
-                .filter_map(|(name, value)| {
-                    Some((name.into_string().ok()?, value.into_string().ok()?))
-                })
-                .collect(),
+
             env_files: self.env_file,
             profiles: self.profile,
             ..Source::default()
         };
-        let project = load(&source).map_err(invalid)?;
+        let project = match uploads() {
+            Some(files) => load_uploaded(&source, files),
+            None => load(&Source { env: variables(), ..source }),
+        };
+        let project = project.map_err(invalid)?;
         let notes: Vec<String> =
             project.notes().iter().map(|note| one_line(&note.to_string())).collect();
         if self.strict && !notes.is_empty() {
@@ -64,6 +67,12 @@ impl Files {
         }
         Ok(project)
     }
+}
+
+fn variables() -> BTreeMap<String, String> {
+    std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect()
 }
 
 /// Converts the error of a Compose file.

@@ -39,6 +39,7 @@ pub async fn resolve(
     if when == ResolveImage::Never {
         return Ok(());
     }
+    let Some(requester) = Requester::of(connection).await? else { return Ok(()) };
     let live = services(connection, stack).await?;
     let live: HashMap<_, _> = live
         .iter()
@@ -54,7 +55,7 @@ pub async fn resolve(
             specs.push((spec, live));
         }
     }
-    resolve_images(specs.iter_mut().map(|(spec, _)| &mut **spec), &Requester::Owner).await;
+    resolve_images(specs.iter_mut().map(|(spec, _)| &mut **spec), &requester).await;
     for (spec, live) in specs {
         live.inspect(|live| keep_equivalent_platforms(spec, live));
     }

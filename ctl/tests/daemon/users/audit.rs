@@ -19,7 +19,7 @@ const READS: &str = "GetNode ListNodes GetTask ListTasks GetService ListServices
     ListContainers GetStream GetStatus PlanDeployment WaitDeployment GetReport Diagnose ListMoves \
     Usage Shortages GetRaftStatus Explain Plan GetUsage GetUsageHistory ListTaskPages \
     WatchSummaries ListUsers GetPolicy ListProviders ListRevisions ListRuns PlanRelease \
-    ListLocalVolumes ListVolumeOperations ListCertificates";
+    ListLocalVolumes ListVolumeOperations ListCertificates ListReceivers ListServiceHealth";
 
 async fn records(world: &World) -> Vec<AuditRecord> {
     let listed =

@@ -33,7 +33,8 @@ const WEAKEST: [(Role, &str); 6] = [
     (
         Role::Discovery,
         "GetNode ListNodes GetTask ListTasks GetService ListServices ListServiceStatuses GetNetwork ListNetworks GetCluster \
-        ListClusters GetRootCACertificate Health.Check Watch GetStatus Shortages ListTaskPages",
+        ListClusters GetRootCACertificate Health.Check Watch GetStatus Shortages ListTaskPages \
+        ListServiceHealth",
     ),
     (
         Role::Viewer,

@@ -4,14 +4,12 @@
 use std::{path::Path, process::Command};
 
 use skep_testkit::{
+    dashboard_process::{PACKAGES, SCRIPTS},
     packages::node_packages,
     requirements::{missing_programs, skipped},
 };
 
-use crate::daemon::{
-    dashboard::{PACKAGES, SCRIPTS},
-    skepd::programs,
-};
+use crate::daemon::skepd::programs;
 
 /// The last version for Node.js 20.
 const PROVIDER: &str = "oidc-provider@8.8.1";

@@ -44,6 +44,7 @@ impl DaemonProcess {
             unlock_key_file: None,
             force_new_cluster: false,
             engine: Default::default(),
+            backups: Default::default(),
         };
         let shutdown = CancellationToken::new();
         host.enter(|| {

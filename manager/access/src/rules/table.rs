@@ -130,6 +130,13 @@ rules! {
     "skep.v1.Diagnosis" {
         GetReport => admin();
         Diagnose => needs(View).filters::<skep::DiagnoseResponse>();
+        ListServiceHealth => needs(Discover).filters::<skep::ListServiceHealthResponse>();
+    }
+    "skep.v1.Notifications" {
+        ListReceivers => admin();
+        AddReceiver => admin().names::<skep::AddReceiverRequest>();
+        TestReceiver => admin().names::<skep::ReceiverRequest>();
+        RemoveReceiver => admin().names::<skep::ReceiverRequest>();
     }
     "skep.v1.Images" {
         PruneImages => admin().names::<skep::PruneImagesRequest>();

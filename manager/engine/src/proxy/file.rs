@@ -3,16 +3,21 @@
 use std::{
     fs::{self, File, Permissions},
     io::{self, Write as _},
-    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
+    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
 };
 
 use aws_lc_rs::digest::{SHA256, digest};
 use parking_lot::Mutex;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 pub struct ProxyFile {
     state_dir: PathBuf,
     writing: Mutex<()>,
+}
+
+fn identity(path: &Path) -> Option<(u64, u64)> {
+    path.metadata().ok().map(|own| (own.dev(), own.ino()))
 }
 
 impl ProxyFile {
@@ -67,6 +72,26 @@ impl ProxyFile {
         file.sync_all()?;
         fs::rename(draft, self.path())?;
         File::open(self.folder())?.sync_all()
+    }
+
+    /// Whether a running proxy has this folder at `mounted`. True if that cannot be found out.
+    pub fn is_at(&self, mounted: &Path) -> bool {
+        identity(mounted).is_none_or(|own| Some(own) == identity(&self.folder()))
+    }
+
+    /// Before a restore, the state folder is renamed, and a running proxy keeps the folder in it.
+    /// This takes that folder back, so that the proxy needs no restart.
+    pub fn take_back(&self, mounted: &Path) -> io::Result<()> {
+        let Some(parent) = self.state_dir.parent().filter(|_| !self.is_at(mounted)) else {
+            return Ok(());
+        };
+        let mut siblings = fs::read_dir(parent)?.flatten().map(|entry| entry.path().join("proxy"));
+        let wanted = identity(mounted);
+        if let Some(old) = siblings.find(|folder| wanted.is_some() && identity(folder) == wanted) {
+            self.create_folder()?;
+            renameat_with(CWD, old, CWD, self.folder(), RenameFlags::EXCHANGE)?;
+        }
+        Ok(())
     }
 
     pub fn remove(&self) -> io::Result<()> {

@@ -6,7 +6,7 @@ mod file;
 use std::{
     collections::BTreeMap,
     net::{SocketAddr, TcpListener, TcpStream},
-    path::Path,
+    path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
@@ -102,6 +102,12 @@ impl Proxy {
         let mut state = self.state.lock().await;
         state.last_command_at = Some(Instant::now());
         self.challenges.add(challenges);
+        if let Some(id) = container_ids.first().filter(|_| state.listeners.is_empty())
+            && let Ok(container) = self.container(id).await
+        {
+            // If this fails, `listen` says what to do.
+            let _ = self.with_file(move |file| file.take_back(&mounted(&container))).await;
+        }
         if !self.with_file(move |file| file.update(&file_digest, &content)).await? {
             return Err(Status::not_found("the node has another file"));
         }
@@ -117,9 +123,17 @@ impl Proxy {
     /// A port of the host could be closed to containers by its firewall, so the daemon listens on
     /// the container's own loopback address.
     async fn listen(&self, id: &str) -> Result<AbortOnDropHandle<()>, Status> {
-        let bound =
-            net_namespace::run(&self.container(id).await?, || TcpListener::bind(CHALLENGE_ADDRESS))
-                .await?;
+        let container = self.container(id).await?;
+        let path = mounted(&container);
+        if !self.with_file(move |file| Ok(file.is_at(&path))).await? {
+            let advice = "restart it with 'skep service update --force'";
+            let folder = self.file.folder();
+            return Err(Status::failed_precondition(format!(
+                "it has mounted another folder than {}; {advice}",
+                folder.display()
+            )));
+        }
+        let bound = net_namespace::run(&container, || TcpListener::bind(CHALLENGE_ADDRESS)).await?;
         let listener = bound.map_err(|error| {
             Status::failed_precondition(format!(
                 "cannot listen on {CHALLENGE_ADDRESS} in its container: {error}"
@@ -176,6 +190,16 @@ impl Proxy {
 }
 
 fn is_proxy(container: &Value) -> bool {
-    let mut mounts = container["Mounts"].as_array().into_iter().flatten();
-    mounts.any(|mount| mount["Source"].as_str().map(Path::new) == Some(Path::new(PROXY_FOLDER)))
+    proxy_mount(container).is_some()
+}
+
+fn proxy_mount(container: &Value) -> Option<&Value> {
+    let mut mounts = container["Mounts"].as_array()?.iter();
+    mounts.find(|mount| mount["Source"].as_str().map(Path::new) == Some(Path::new(PROXY_FOLDER)))
+}
+
+/// Where this process finds the folder that a running proxy has mounted.
+fn mounted(container: &Value) -> PathBuf {
+    let target = proxy_mount(container).and_then(|mount| mount["Destination"].as_str());
+    format!("/proc/{}/root{}", container["State"]["Pid"], target.unwrap_or_default()).into()
 }

@@ -30,8 +30,8 @@ async fn problem_at(addr: SocketAddr, name: &str, token: &str) -> Option<String>
     match timeout(STEP_TIMEOUT, TcpStream::connect(addr)).await {
         Ok(Ok(_)) if is_answered(addr, name, token).await == Some(true) => None,
         Ok(Ok(_)) => Some(format!(
-            "its DNS record points to {ip}, where a server answers that does not have this swarm's \
- challenges; correct the record, or the options of your own Traefik"
+            "its DNS record points to {ip}, where a server answers that does not have this \
+             swarm's challenges; correct the record, or the options of your own Traefik"
         )),
         // This machine has no IPv6, which says nothing about the proxy.
         Ok(Err(error))

@@ -195,11 +195,8 @@ fn short(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(TEXT_CHARS_MAX).collect()
 }
 
-fn cause(mut error: &(dyn std::error::Error + 'static)) -> String {
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    short(&error.to_string())
+fn cause(error: &(dyn std::error::Error + 'static)) -> String {
+    short(&skep_ca::error_text::cause(error))
 }
 
 impl From<Error> for HttpsError {

@@ -104,3 +104,12 @@ async fn proxies_keep_a_certificate_whose_record_cannot_be_read() {
         assert_eq!(remove(&world, "a.org", true).await, flaw == Flaw::Damaged);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_adopted_certificate_that_is_due_is_renewed_at_once() {
+    let world = World::new().await;
+    pass(3 * HOUR - 2 * MINUTE).await;
+    import(&world, "a.org", true).await;
+    pass(MINUTE).await;
+    world.assert_says("a.org", "is valid");
+}

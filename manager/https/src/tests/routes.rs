@@ -4,6 +4,7 @@ use skep_proto::{
 };
 
 use super::world::{World, pass, spec};
+use crate::sites::container;
 
 async fn servers(world: &World) -> Vec<String> {
     let file = world.file().await;
@@ -70,4 +71,27 @@ async fn own_routers_get_certificates_and_no_route_around_their_middlewares() {
     assert_eq!(world.served_chains().await.len(), 2);
     assert!(world.file().await["http"]["routers"]["skep-a_org"].is_null());
     world.assert_says("a.org", "also set traefik.http.services.NAME.loadbalancer.server.port");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_forgotten_rule_or_option_is_named() {
+    let world = World::new().await;
+    let port = "traefik.http.services.a.loadbalancer.server.port=80";
+    world
+        .deploy(
+            "web",
+            &["skep.https=a.org,b.org", "traefik.http.routers.a.rule=Host(`a.org`)", port],
+        )
+        .await;
+    world.assert_says("b.org", "add Host(`b.org`) to the rule");
+    let forget = |service: &mut Service| {
+        let own = container(service.spec.as_ref().unwrap().task.as_deref()).unwrap().clone();
+        service.spec = Some(spec(
+            "proxy",
+            &[],
+            ContainerSpec { args: vec!["--providers.swarm".into()], ..own },
+        ));
+    };
+    world.store.update(|tx| tx.modify::<Service>(&"proxy".parse().unwrap(), forget)).await.unwrap();
+    world.assert_says("a.org", "give it --providers.file.directory");
 }

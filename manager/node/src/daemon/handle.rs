@@ -30,7 +30,6 @@ pub struct Daemon {
     requests: mpsc::Sender<Request>,
     state: watch::Receiver<State>,
     config: Arc<Config>,
-    schedule: ScheduleStatus,
 }
 
 impl Daemon {
@@ -50,8 +49,8 @@ impl Daemon {
         let (requests, inbox) = mpsc::channel(REQUESTS_MAX);
         let (state_tx, state) = watch::channel(State::Pending);
         let actor = Actor::new(Arc::clone(&config), clock, state_tx)?;
-        let schedule = ScheduleStatus::default();
-        Ok((Daemon { requests, state, config, schedule }, Box::pin(actor.run(inbox, shutdown))))
+
+        Ok((Daemon { requests, state, config }, Box::pin(actor.run(inbox, shutdown))))
     }
 
     /// The current state.
@@ -71,7 +70,7 @@ impl Daemon {
 
     /// The state of scheduled backups.
     pub fn schedule_status(&self) -> &ScheduleStatus {
-        &self.schedule
+        &self.config.backups
     }
 
     /// The Docker Engine of this machine.

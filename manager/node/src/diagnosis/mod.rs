@@ -5,12 +5,12 @@
 //!                          report: machine, connections, raft, certificate
 //! ```
 //!
-//! `findings` decides, as pure functions of the reports and the stored objects. Nothing here needs
+//! `skep-findings` decides, as pure functions of the reports and the stored objects. Nothing here needs
 //! a quorum.
 
+mod checker;
 mod collect;
 mod connections;
-mod findings;
 mod report;
 mod service;
 

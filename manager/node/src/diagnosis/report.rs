@@ -10,7 +10,8 @@ use skep_api::ChannelPool;
 use skep_ca::{Clock, KeyFile, SecurityConfig};
 use skep_diagnosis::machine;
 use skep_proto::skep::{
-    DiagnosisMachine, DiagnosisReport, DiagnosisReportRequest, GetRaftStatusResponse, ManagerPeer,
+    BackupSchedule, DiagnosisMachine, DiagnosisReport, DiagnosisReportRequest,
+    GetRaftStatusResponse, ManagerPeer,
 };
 use skep_services::{gossip::GossipPortHolder, networks::shortages};
 use skep_store::Store;
@@ -21,6 +22,7 @@ use tokio::{
 
 use super::connections;
 use crate::{
+    backup::schedule::ScheduleStatus,
     engine::EngineHandle,
     leader::LeaderServices,
     logging::{failures, recent},
@@ -46,6 +48,8 @@ pub struct Reporter {
     pub manager: Option<ManagerParts>,
     /// The state of the local Docker Engine.
     pub engine: EngineHandle,
+    /// The state of scheduled backups.
+    pub backups: ScheduleStatus,
 }
 
 /// The parts of a manager that its report reads.
@@ -79,6 +83,7 @@ impl Reporter {
             connections::check(&others),
             self.engine.socket_mounts.report()
         );
+        let backups = self.backups.get();
         let mut report = DiagnosisReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             node_id: self.node_id(),
@@ -89,6 +94,11 @@ impl Reporter {
             engine_problem: self.engine.get().and_then(|own| own.problem()).unwrap_or_default(),
             log: recent::newest(request.log_bytes_max as usize),
             failures: failures::current(),
+            backups: Some(BackupSchedule {
+                every_seconds: backups.every.as_secs(),
+                newest_at: backups.newest.map_or(0, seconds),
+                newest_bytes: backups.newest_bytes,
+            }),
             ..Default::default()
         };
         if let Some((security, key_file)) = &self.node {

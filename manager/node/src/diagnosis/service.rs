@@ -1,21 +1,22 @@
 //! The service. Every daemon has it, with or without a manager.
 
-use skep_proto::skep::{
-    DiagnoseRequest, DiagnoseResponse, DiagnosisReport, DiagnosisReportRequest,
-    diagnosis_server::Diagnosis,
+use skep_findings::{Facts, findings, service_health};
+use skep_proto::{
+    skep::{
+        DiagnoseRequest, DiagnoseResponse, DiagnosisManager, DiagnosisReport,
+        DiagnosisReportRequest, ListServiceHealthRequest, ListServiceHealthResponse,
+        diagnosis_server::Diagnosis,
+    },
+    swarmkit::Service,
 };
 use tonic::{Request, Response, Status};
 
-use super::{
-    collect::collect,
-    findings::{Facts, findings},
-    report::Reporter,
-};
+use super::{collect::collect, report::Reporter};
 
 /// Serves `skep.v1.Diagnosis`. Cheap to clone.
 #[derive(Clone)]
 pub struct DiagnosisService {
-    reporter: Reporter,
+    pub(super) reporter: Reporter,
 }
 
 impl DiagnosisService {
@@ -29,6 +30,19 @@ impl DiagnosisService {
         let DiagnoseRequest { log_bytes_max, metrics } = request;
         let request = DiagnosisReportRequest { log_bytes_max, metrics };
         let managers = collect(&self.reporter, &request).await;
+        let answer = |facts: &Facts<'_>| DiagnoseResponse {
+            findings: findings(facts).into_iter().map(Into::into).collect(),
+            managers: facts.managers.to_vec(),
+        };
+        self.decide(managers, answer).await
+    }
+
+    /// Applies `rules` to these reports and the current objects.
+    pub(super) async fn decide<T: Send + 'static>(
+        &self,
+        managers: Vec<DiagnosisManager>,
+        rules: fn(&Facts<'_>) -> T,
+    ) -> Result<T, Status> {
         let view = self.reporter.manager.as_ref().map(|manager| manager.store.view());
         let samples =
             self.reporter.manager.as_ref().map(|manager| manager.services.reports.samples());
@@ -41,8 +55,7 @@ impl DiagnosisService {
                 tables: view.as_deref(),
                 samples: samples.as_ref(),
             };
-            let findings = findings(&facts).into_iter().map(Into::into).collect();
-            DiagnoseResponse { findings, managers }
+            rules(&facts)
         });
         deciding.await.map_err(|error| Status::internal(format!("the diagnosis failed: {error}")))
     }
@@ -50,6 +63,21 @@ impl DiagnosisService {
 
 #[tonic::async_trait]
 impl Diagnosis for DiagnosisService {
+    async fn list_service_health(
+        &self,
+        _: Request<ListServiceHealthRequest>,
+    ) -> Result<Response<ListServiceHealthResponse>, Status> {
+        let list = |facts: &Facts<'_>| {
+            let tables = facts.tables?;
+            Some(
+                tables.all::<Service>().map(|own| service_health(tables, own, facts.now)).collect(),
+            )
+        };
+        let services = self.decide(Vec::new(), list).await?;
+        let services = services.ok_or_else(|| Status::unavailable("this node is not a manager"))?;
+        Ok(Response::new(ListServiceHealthResponse { services }))
+    }
+
     async fn get_report(
         &self,
         request: Request<DiagnosisReportRequest>,

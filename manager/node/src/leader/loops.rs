@@ -4,12 +4,12 @@ use skep_control::{prometheus, raft_timing};
 use skep_services::{dead_managers, images, keys, logs, roles};
 
 use super::{LeaderServices, ManagerContext, lifecycle::Loop};
-use crate::backup::former_members;
+use crate::{backup::former_members, diagnosis::DiagnosisService};
 
 /// The loops of one leadership, one per line. A loop gets the time and random numbers only from its
 /// arguments.
 #[rustfmt::skip]
-pub(super) fn all(context: &ManagerContext) -> Vec<Loop> {
+pub(super) fn all(context: &ManagerContext, diagnosis: &DiagnosisService) -> Vec<Loop> {
     let LeaderServices { dispatcher, logs: broker, authority, allocator, deployer, reports, links, .. } = &context.services;
     let store = || context.store.clone();
     let group = || context.group.clone();
@@ -35,6 +35,7 @@ pub(super) fn all(context: &ManagerContext) -> Vec<Loop> {
         Loop::new("image-cleanup", images::run(images::Cleaner::new(store(), group(), reports.clone(), links.clone()))),
         Loop::spawned("volumes", context.services.volumes(store()).run(rng())),
         Loop::spawned("https", context.services.https.clone().run()),
+        Loop::spawned("notifications", context.services.notifier.clone().run(diagnosis.checker())),
         Loop::new("obsolete-records", skep_orchestrator::remove_obsolete_records(store())),
         Loop::new("scheduler", skep_scheduler::run(store(), clock())),
         Loop::new("constraint-enforcer", skep_scheduler::enforcer::run(store())),

@@ -28,6 +28,7 @@ use skep_usage::Reports;
 use tokio_util::sync::CancellationToken;
 
 use self::defaults::ClusterSeed;
+use crate::diagnosis::DiagnosisService;
 
 /// The dependencies of a manager's services.
 #[derive(Clone)]
@@ -49,6 +50,8 @@ pub struct ManagerContext {
 pub struct LeaderContext {
     /// The dependencies that the loops share with the services.
     pub manager: ManagerContext,
+    /// The source of notifications.
+    pub diagnosis: DiagnosisService,
     /// The cluster.
     pub cluster_id: ClusterId,
     /// This node.
@@ -79,12 +82,14 @@ pub struct LeaderServices {
     pub links: Links,
     /// The certificates of services, and their proxies.
     pub https: skep_https::Https,
+    /// Messages to chat rooms and webhooks.
+    pub notifier: skep_notify::Notifier,
 }
 
 /// Runs the control loops. Returns only if one of them does, which is a bug, with its name.
 pub async fn lead(context: LeaderContext) -> &'static str {
     bootstrap::run(&context).await;
-    lifecycle::run(loops::all(&context.manager)).await
+    lifecycle::run(loops::all(&context.manager, &context.diagnosis)).await
 }
 
 impl LeaderServices {
@@ -125,6 +130,7 @@ impl LeaderServices {
         let links = Links::new(reports.clone(), stop.clone());
         LeaderServices {
             https: skep_https::Https::new(store.clone(), clock.clone(), Arc::new(links.clone())),
+            notifier: skep_notify::Notifier::new(store.clone(), group.clone(), clock.clone()),
             links,
             reports,
             dispatcher,

@@ -45,6 +45,7 @@ use super::{NodeError, error::chain, join_group, raft_admin::RaftAdminService, r
 use crate::{
     access::{Access, port::UserPort},
     backup::capture::BackupSource,
+    backup::schedule::ScheduleStatus,
     diagnosis::{DiagnosisService, Reporter},
     engine::EngineHandle,
     leader::{LeaderServices, defaults::ClusterSeed},
@@ -64,6 +65,8 @@ pub struct ManagerConfig {
     pub raft_dir: PathBuf,
     /// The state of the local Docker Engine, for reports.
     pub engine: EngineHandle,
+    /// The state of scheduled backups.
+    pub backups: ScheduleStatus,
     /// The remote listener, bound.
     pub remote: Remote,
     /// `host:port` for the others; a joiner may leave the host unspecified, the leader then fills
@@ -178,6 +181,7 @@ impl Manager {
             clock,
             raft_dir,
             engine,
+            backups,
             remote,
             advertise,
             availability,
@@ -191,6 +195,7 @@ impl Manager {
             known_managers: Vec::new(),
             manager: None,
             engine,
+            backups,
         };
         let frontend =
             Frontend::listen(security, clock, remote, advertise, reporter, &stop).await?;

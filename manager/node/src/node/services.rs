@@ -18,9 +18,10 @@ use skep_proto::{
         images_server::ImagesServer, lists_server::ListsServer,
         local_volumes_server::LocalVolumesServer, moves_server::MovesServer,
         networks_server::NetworksServer, node_links_server::NodeLinksServer,
-        pairing_server::PairingServer, raft_admin_server::RaftAdminServer,
-        scheduling_server::SchedulingServer, sessions_server::SessionsServer,
-        stats_server::StatsServer, summaries_server::SummariesServer, users_server::UsersServer,
+        notifications_server::NotificationsServer, pairing_server::PairingServer,
+        raft_admin_server::RaftAdminServer, scheduling_server::SchedulingServer,
+        sessions_server::SessionsServer, stats_server::StatsServer,
+        summaries_server::SummariesServer, users_server::UsersServer,
         workloads_server::WorkloadsServer,
     },
     swarmkit::{
@@ -103,6 +104,7 @@ impl ManagerServices<'_> {
             .with(NetworksServer::new(networks))
             .with(NodeCaServer::new(leader.authority.node_ca_service()))
             .with(NodeLinksServer::new(leader.links.clone()))
+            .with(NotificationsServer::new(leader.notifier.clone()))
             .with(PairingServer::new(PairingService::new(store())))
             .with(self.raft.raft())
             .with(RaftAdminServer::new(admin))

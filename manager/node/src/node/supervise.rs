@@ -407,6 +407,7 @@ impl Supervisor {
             clock: clock.clone(),
             raft_dir: files.raft(),
             engine: config.engine.clone(),
+            backups: config.backups.clone(),
             remote,
             advertise,
             availability: config.availability,

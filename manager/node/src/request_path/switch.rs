@@ -57,6 +57,7 @@ impl Switch {
             known_managers: node.map(Node::known_managers).unwrap_or_default(),
             manager: None,
             engine: self.0.daemon.config().engine.clone(),
+            backups: self.0.daemon.schedule_status().clone(),
         }))
     }
 }

@@ -1,10 +1,11 @@
 //! Requests to a provider.
 
-use std::{error::Error, net::IpAddr, time::Duration};
+use std::{net::IpAddr, time::Duration};
 
 use http_body_util::{BodyExt as _, Limited};
 use reqwest::{Certificate, RequestBuilder, Url, header::CONTENT_TYPE, redirect::Policy};
 use serde_json::Value;
+use skep_ca::error_text::cause;
 use skep_objects::quote::bare;
 use skep_proto::skep::IdentityProvider;
 
@@ -40,13 +41,6 @@ pub(super) fn safe_url(text: &str) -> Result<Url, Failed> {
 fn is_loopback(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|addr| addr.is_loopback())
-}
-
-fn cause(mut error: &(dyn Error + 'static)) -> String {
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    error.to_string()
 }
 
 impl Client {

@@ -6,6 +6,7 @@ mod auto_engine;
 mod canary;
 mod copies;
 mod curl;
+mod dashboard;
 mod debugging;
 mod draining;
 mod https;

@@ -25,6 +25,9 @@ pub fn in_files(files: &[PathBuf]) -> Result<Vec<String>, Failure> {
 }
 
 fn value_here(name: &str) -> Result<Option<String>, InvalidValue> {
+    if skep_ctl_base::console::is_captured() {
+        return Err(InvalidValue::new("write NAME=VALUE"));
+    }
     match env::var(name) {
         Ok(value) => Ok(Some(value)),
         Err(VarError::NotPresent) => Ok(None),

@@ -45,6 +45,9 @@ pub enum CredentialsError {
 /// Credentials in the format of the header `X-Registry-Auth`, if there are any.
 type Auth = Result<Option<Zeroizing<String>>, CredentialsError>;
 
+/// A command with uploaded files has only the logins in this one, as in `auths` of `config.json`.
+const UPLOADED_LOGIN: &str = "registry login";
+
 /// The credentials of `docker login`.
 pub struct Credentials {
     path: PathBuf,
@@ -56,8 +59,19 @@ pub struct Credentials {
 impl Credentials {
     /// Reads Docker's `config.json`. A missing or empty file has no credentials.
     pub fn read() -> Result<Credentials, Failure> {
+        if let Some(uploads) = skep_ctl_base::console::uploads().filter(|own| !own.is_empty()) {
+            let login =
+                uploads.get(UPLOADED_LOGIN).and_then(|own| serde_json::from_slice(own).ok());
+            // Only passwords: the other keys of a `config.json` name programs to run.
+            let config = serde_json::json!({ "auths": login.unwrap_or(Value::Null) });
+            return Ok(Credentials {
+                path: UPLOADED_LOGIN.into(),
+                config,
+                cache: Mutex::default(),
+            });
+        }
         let path = docker_config();
-        let text = match input::text(&path) {
+        let text = match input::settings(&path) {
             Err(Failure::Input { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
                 Zeroizing::default()
             }

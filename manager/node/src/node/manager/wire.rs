@@ -219,7 +219,7 @@ impl Frontend {
             initial_members,
             refusals,
             gossip_port,
-            diagnosis,
+            diagnosis: diagnosis.clone(),
             access: access.clone(),
             user_port: self.user_port,
         });
@@ -233,6 +233,7 @@ impl Frontend {
         };
         let context = LeaderContext {
             manager: context,
+            diagnosis,
             cluster_id: own.cluster_id,
             node_id: own.node_id,
             seed: seed.map(Arc::new),

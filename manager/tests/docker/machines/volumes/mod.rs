@@ -14,7 +14,7 @@ fn host_paths() -> impl Iterator<Item = &'static str> {
 }
 
 /// Makes the first machine a manager, and the others workers, all with `skepd`.
-fn form_swarm(machines: &[Machine]) {
+pub fn form_swarm(machines: &[Machine]) {
     machines.iter().for_each(|machine| machine.start_skepd(&[]));
     machines[0].init();
     machines[1..].iter().for_each(|machine| machine.join(&machines[0], "worker"));

@@ -12,13 +12,11 @@ use skep_services::scheduling::{Subject, explain};
 use skep_shapes::words::capitalized;
 use skep_store::Tables;
 
-use super::Facts;
+use super::{Facts, LISTED_MAX};
 
-const ID: &str = "service-replicas";
+pub const ID: &str = "service-replicas";
 /// Services that are explained: each explanation reads every task.
 const EXPLAINED_MAX: usize = 5;
-/// Services that are listed.
-const LISTED_MAX: usize = 50;
 
 /// Services below their replicas, the emptiest first, with the reason.
 pub fn replicas(facts: &Facts<'_>) -> Vec<Finding> {
@@ -69,7 +67,7 @@ pub fn replicas(facts: &Facts<'_>) -> Vec<Finding> {
 
 /// How many tasks of a service run, and how many should, if that is more. Jobs end, so they have no
 /// such number.
-fn shortfall<'a>(tables: &Tables, service: &'a Service) -> Option<(u64, u64, &'a Service)> {
+pub fn shortfall<'a>(tables: &Tables, service: &'a Service) -> Option<(u64, u64, &'a Service)> {
     let mode = service.spec.as_ref().and_then(|spec| spec.mode.as_ref());
     if matches!(mode, Some(Mode::ReplicatedJob(_) | Mode::GlobalJob(_))) || is_scheduled(service) {
         return None;

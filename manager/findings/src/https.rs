@@ -1,7 +1,5 @@
 //! Host names without a certificate or a route, and certificates that are not renewed.
 
-use std::time::SystemTime;
-
 use skep_diagnosis::{
     Finding, Severity,
     finding::{command, counted},
@@ -9,18 +7,18 @@ use skep_diagnosis::{
 use skep_https::listing;
 use skep_proto::skep::{CertificateSummary, certificate_summary::Status};
 
-use skep_store::Tables;
+use super::{Facts, LISTED_MAX};
 
 const ID: &str = "https";
 
-/// At most `listed_max` findings, the worst first.
-pub fn findings(tables: &Tables, now: SystemTime, listed_max: usize) -> Vec<Finding> {
-    let now = skep_https::seconds(now);
+pub fn host_names(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(tables) = facts.tables else { return Vec::new() };
+    let now = skep_https::seconds(facts.now);
     let mut all = listing::list(tables, &Default::default(), now);
     all.retain(|summary| summary.status() != Status::Unused);
     let mut found = Vec::from_iter(all.iter().filter_map(|summary| finding(summary, now)));
     found.sort_by_key(|finding| finding.severity);
-    found.truncate(listed_max);
+    found.truncate(LISTED_MAX);
     if found.is_empty() && !all.is_empty() {
         found.push(Finding::fine(
             ID,

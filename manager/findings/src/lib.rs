@@ -3,16 +3,21 @@
 //! Each check reports its findings, or that nothing is wrong. A check that does not apply reports
 //! nothing.
 
+#![forbid(unsafe_code)]
+
 mod access;
 mod certificates;
 mod clocks;
 mod connections;
 mod failures;
+mod health;
+mod https;
 mod machines;
 mod managers;
 mod networks;
 mod node_disks;
 mod nodes;
+mod notifications;
 mod pairs;
 mod rollouts;
 #[cfg(test)]
@@ -30,6 +35,11 @@ use skep_proto::{
     swarmkit::Cluster,
 };
 use skep_store::Tables;
+
+pub use self::{health::service_health, notifications::for_notifications};
+
+/// The findings that each check lists.
+const LISTED_MAX: usize = 50;
 
 /// The input of the checks.
 pub struct Facts<'a> {
@@ -75,10 +85,11 @@ const CHECKS: &[Check] = &[
     workloads::sticky_slots,
     workloads::canaries,
     workloads::scheduled_jobs,
+    workloads::failed_jobs,
     workloads::autoscaling,
     workloads::specs,
     volumes::volumes,
-    workloads::host_names,
+    https::host_names,
     socket_mounts::sockets,
     access::admin_sockets,
     access::withdrawn_exceptions,

@@ -81,18 +81,19 @@ pub fn placed_as_workers(facts: &Facts<'_>) -> Vec<Finding> {
     let findings = tables.all::<Node>().filter(|node| is_placed_as_worker(node)).map(|node| {
         let services: Vec<&str> = worker_only_services(tables, node).map(names::service).collect();
         let what = format!(
-            "the manager {} counts as a worker in constraints, so node.role==manager does not match it",
+            "the manager {} counts as a worker in constraints, so node.role==manager does not \
+             match it",
             shown(&[node])
         );
         let advice = if services.is_empty() {
-"No service depends on that. Switch it:".to_owned()
-} else {
-format!(
-                "These services need a worker, and their tasks leave it when you switch: {}. Remove their role constraint \
-                 to keep them there. Then switch it:",
+            "No service depends on that. Switch it:".to_owned()
+        } else {
+            format!(
+                "These services need a worker, and their tasks leave it when you switch: {}. \
+                 Remove their role constraint to keep them there. Then switch it:",
                 shortened(&services)
             )
-};
+        };
         let switch = ["skep", "node", "update", "--label-rm", PLACEMENT_ROLE_LABEL, &node.id];
         Finding::new("placed-as-worker", Severity::Warning, what, advice)
             .commands([command(switch)])

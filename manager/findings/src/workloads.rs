@@ -9,6 +9,8 @@ use skep_objects::{
     cluster::{SWARM_CRONJOB_LABEL, is_on},
     cron::{has_cronjob_labels, is_scheduled},
     names,
+    service::is_job,
+    task::{created_at, has_failed, is_alive},
 };
 use skep_proto::{
     canary::step_message,
@@ -18,9 +20,9 @@ use skep_proto::{
 use skep_resources::{data_warnings::DataWarnings, job_schedule};
 use skep_services::workloads::notes;
 use skep_shapes::words::capitalized;
-use skep_store::Tables;
+use skep_store::{By, Tables};
 
-use super::{Facts, rollouts::LISTED_MAX};
+use super::{Facts, LISTED_MAX};
 
 fn of_services<F: IntoIterator<Item = Finding>>(
     facts: &Facts<'_>,
@@ -49,12 +51,6 @@ pub fn sticky_slots(facts: &Facts<'_>) -> Vec<Finding> {
     tables.all::<Task>().filter_map(finding).take(LISTED_MAX).collect()
 }
 
-/// Reports host names that lack a certificate or a route.
-pub fn host_names(facts: &Facts<'_>) -> Vec<Finding> {
-    let Some(tables) = facts.tables else { return Vec::new() };
-    skep_services::https::findings(tables, facts.now, LISTED_MAX)
-}
-
 /// Reports canary updates that wait for an operator.
 pub fn canaries(facts: &Facts<'_>) -> Vec<Finding> {
     of_services(facts, |tables, service| {
@@ -78,28 +74,51 @@ pub fn canaries(facts: &Facts<'_>) -> Vec<Finding> {
 
 /// Jobs whose last run has failed, or whose last due time started none.
 pub fn scheduled_jobs(facts: &Facts<'_>) -> Vec<Finding> {
-    of_services(facts, |tables, service| {
-        let record = match is_scheduled(service).then(|| job_schedule::get(tables, &service.id))? {
-            Ok(record) => record,
-            Err(error) => {
-                let what = format!("job {} starts no runs", names::service(service));
-                let why = format!("Its record {error}.");
-                return Some(Finding::new("scheduled-jobs", Severity::Problem, what, why));
-            }
-        };
-        let last = record.runs.iter().rfind(|run| run.state() != JobRunState::Running)?;
-        let severity = match last.state() {
-            JobRunState::Failed | JobRunState::TimedOut => Severity::Problem,
-            JobRunState::Skipped | JobRunState::Missed | JobRunState::Replaced => Severity::Warning,
-            JobRunState::Running | JobRunState::Succeeded => return None,
-        };
-        let name = names::service(service);
-        let what = format!("job {name}: {}", notes::describe_run(last));
-        let finding = Finding::new("scheduled-jobs", severity, what, "See its runs and logs:");
-        Some(
-            finding.commands(["runs", "logs"].map(|verb| command(["skep", "service", verb, name]))),
-        )
-    })
+    of_services(facts, last_run)
+}
+
+pub fn last_run(tables: &Tables, service: &Service) -> Option<Finding> {
+    let record = match is_scheduled(service).then(|| job_schedule::get(tables, &service.id))? {
+        Ok(record) => record,
+        Err(error) => {
+            let what = format!("job {} starts no runs", names::service(service));
+            let why = format!("Its record {error}.");
+            return Some(Finding::new("scheduled-jobs", Severity::Problem, what, why));
+        }
+    };
+    let last = record.runs.iter().rfind(|run| run.state() != JobRunState::Running)?;
+    let severity = match last.state() {
+        JobRunState::Failed | JobRunState::TimedOut => Severity::Problem,
+        JobRunState::Skipped | JobRunState::Missed | JobRunState::Replaced => Severity::Warning,
+        JobRunState::Running | JobRunState::Succeeded => return None,
+    };
+    let name = names::service(service);
+    let what = format!("job {name}: {}", notes::describe_run(last));
+    let finding = Finding::new("scheduled-jobs", severity, what, "See its runs and logs:");
+    Some(finding.commands(["runs", "logs"].map(|verb| command(["skep", "service", verb, name]))))
+}
+
+/// Jobs without a schedule that have stopped retrying.
+pub fn failed_jobs(facts: &Facts<'_>) -> Vec<Finding> {
+    of_services(facts, failed_job)
+}
+
+pub fn failed_job(tables: &Tables, service: &Service) -> Option<Finding> {
+    if !is_job(service) || is_scheduled(service) {
+        return None;
+    }
+    let run = service.job_status.as_ref()?.job_iteration;
+    let tasks = tables.find::<Task>(By::Service(service.id.parse().ok()?));
+    let tasks = Vec::from_iter(tasks.filter(|task| task.job_iteration == run));
+    let counts = crate::health::counts(tables, service);
+    if tasks.iter().any(|task| is_alive(task)) || counts.completed_tasks >= counts.desired_tasks {
+        return None;
+    }
+    let last = tasks.iter().filter(|task| has_failed(task)).max_by_key(|task| created_at(task))?;
+    let name = names::service(service);
+    let what = format!("job {name} has failed: {}", last.status.as_ref()?.err);
+    let finding = Finding::new("job-failed", Severity::Warning, what, "Read its logs:");
+    Some(finding.commands([command(["skep", "service", "logs", name])]))
 }
 
 /// Autoscaled services without data.

@@ -46,6 +46,7 @@ pub fn failures(facts: &Facts<'_>) -> Vec<Finding> {
 fn advice(activity: &str) -> &'static str {
     match activity {
         "backup" => "Check that the folder of --backup-dir is mounted, writable and not full.",
+        "notifications" => "Check the receiver with 'skep notify test'.",
         "raft-snapshot" => "Check the disks of the managers, and their limit of open files.",
         "logging" => "Check what reads the log of skepd, such as journald.",
         "listener" => "Raise the limit of open files (LimitNOFILE in the systemd unit).",

@@ -15,12 +15,10 @@ use skep_objects::{
 use skep_proto::swarmkit::{Service, Task, TaskState};
 use skep_store::{By, Tables};
 
-use super::Facts;
+use super::{Facts, LISTED_MAX};
 
-/// Services that are listed by each check.
-pub(super) const LISTED_MAX: usize = 50;
 /// A service keeps failing if so many of its tasks have failed …
-const FAILURES_MIN: usize = 3;
+pub const FAILURES_MIN: usize = 3;
 /// … within this time.
 const FAILURE_WINDOW: Duration = Duration::from_secs(5 * 60);
 
@@ -54,18 +52,7 @@ pub fn paused_updates(facts: &Facts<'_>) -> Vec<Finding> {
 pub fn blocked_updates(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(tables) = facts.tables else { return Vec::new() };
     let finding = |service: &Arc<Service>| {
-        let phase = UpdatePhase::of(service);
-        if phase == UpdatePhase::None || phase.has_failed() {
-            return None;
-        }
-        let mut tasks = tables.find::<Task>(By::Service(service.id.parse().ok()?));
-        let error = tasks.find_map(|task| {
-            let old =
-                tables.get_text::<Task>(task.annotations.as_ref()?.labels.get(REPLACES_LABEL)?)?;
-            let error = &task.status.as_ref()?.err;
-            (is_alive(old) && task.spec_version == service.spec_version && !error.is_empty())
-                .then_some(error)
-        })?;
+        let error = update_obstacle(tables, service)?;
         let name = names::service(service);
         let what = format!(
             "service {name}: old tasks keep running, because a new one cannot start: {error}"
@@ -79,6 +66,21 @@ pub fn blocked_updates(facts: &Facts<'_>) -> Vec<Finding> {
         )
     };
     tables.all::<Service>().filter_map(finding).take(LISTED_MAX).collect()
+}
+
+/// The error of a new task for which an old one waits.
+pub fn update_obstacle<'t>(tables: &'t Tables, service: &Service) -> Option<&'t String> {
+    let phase = UpdatePhase::of(service);
+    if phase == UpdatePhase::None || phase.has_failed() {
+        return None;
+    }
+    tables.find::<Task>(By::Service(service.id.parse().ok()?)).find_map(|task| {
+        let old =
+            tables.get_text::<Task>(task.annotations.as_ref()?.labels.get(REPLACES_LABEL)?)?;
+        let error = &task.status.as_ref()?.err;
+        (is_alive(old) && task.spec_version == service.spec_version && !error.is_empty())
+            .then_some(error)
+    })
 }
 
 /// Services and jobs whose tasks fail again and again.
@@ -108,7 +110,7 @@ pub fn failing_tasks(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 /// The recently failed tasks of the current spec; empty if the service has stopped retrying.
-fn recent_failures<'t>(
+pub fn recent_failures<'t>(
     tables: &'t Tables,
     service: &Service,
     now: SystemTime,

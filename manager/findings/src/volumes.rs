@@ -23,7 +23,7 @@ use skep_proto::{
 use skep_store::Tables;
 use skep_volumes::listing;
 
-use super::{Facts, rollouts::LISTED_MAX};
+use super::{Facts, LISTED_MAX};
 
 /// A failed operation is reported for this long.
 const FAILURE_SECONDS: i64 = 24 * 60 * 60;

@@ -1,0 +1,37 @@
+//! How each service is doing, as the manager judges it.
+
+use serde_json::{Value, json};
+use skep_client::channel::Channel;
+use skep_proto::skep::{
+    ListServiceHealthRequest, ServiceHealth, diagnosis_client::DiagnosisClient,
+    service_health::Level,
+};
+
+use super::{Live, listing, tables::Kind};
+
+/// Never returns.
+pub async fn run(live: Live, channel: Channel) {
+    let client = DiagnosisClient::new(channel).max_decoding_message_size(listing::REPLY_BYTES_MAX);
+    let list = || async {
+        let reply = client.clone().list_service_health(ListServiceHealthRequest {}).await.ok()?;
+        Some(reply.get_ref().services.iter().map(row).collect())
+    };
+    listing::follow(live, Kind::Health, list).await;
+}
+
+fn row(health: &ServiceHealth) -> Value {
+    let level = match health.level() {
+        Level::Running => "ok",
+        Level::Changing | Level::Unspecified => "busy",
+        Level::Problem => "bad",
+        Level::Idle => "off",
+    };
+    json!({
+        "id": health.service_id,
+        "level": level,
+        "text": health.summary,
+        "running": health.running_tasks,
+        "wanted": health.desired_tasks,
+        "done": health.completed_tasks,
+    })
+}

@@ -1,0 +1,130 @@
+// The actions of secrets, configs, networks and certificates.
+
+/** @import {Certificate, Named, Network} from '../types.js' */
+/** @import {Action, Field} from './action.js' */
+
+import { run } from '../command.js';
+import { decodeText } from '../files.js';
+import { may } from '../session.js';
+import { swarm } from '../swarm.js';
+import { called, deploysSomewhere, mayDeploy, option, stackField, takesChanges } from './action.js';
+
+/** @type {Field} */
+const CONTENT = { name: 'content', label: 'Content', type: 'document', value: '' };
+
+/** @param {'secret' | 'config'} kind @returns {Action[]} */
+export function newPayloadActions(kind) {
+  if (!deploysSomewhere()) return [];
+  const optional = may('administer');
+  return [
+    {
+      name: `Create ${kind}`,
+      title: `Create a ${kind}`,
+      fields: [
+        { name: 'name', label: 'Name', type: 'text', value: '', hint: optional ? '' : 'such as STACK_password' },
+        { ...stackField(), optional, hint: optional ? 'optional' : '' },
+        CONTENT,
+      ],
+      words: ({ name, stack }) => [
+        kind,
+        'create',
+        ...option('label', stack && `com.docker.stack.namespace=${stack}`),
+        name,
+        '-',
+      ],
+      files: ({ content }) => ({ '-': content }),
+    },
+  ];
+}
+
+/** @param {string} id */
+async function configContent(id) {
+  const { code, out, err } = await run(['config', 'inspect', '--format=json', id]);
+  if (code !== 0) throw new Error(err);
+  const bytes = Uint8Array.from(window.atob(JSON.parse(out).Spec.Data ?? ''), (letter) => letter.charCodeAt(0));
+  return { content: decodeText(bytes) };
+}
+
+/**
+ * @param {'secret' | 'config'} kind
+ * @param {Named} object
+ * @returns {Action[]}
+ */
+export function payloadActions(kind, object) {
+  if (!takesChanges('deploy', object.stack) || !mayDeploy(object)) return [];
+  const name = called(swarm.tables[kind].values(), object);
+  if (usersOf(kind, object.id).length) {
+    return [
+      {
+        name: 'Edit',
+        title: `Edit ${kind} ${object.name}`,
+        note: `This creates a new ${kind} and updates the services. The old one stays, for a rollback.`,
+        fields: [CONTENT],
+        load: kind === 'config' ? () => configContent(object.id) : undefined,
+        words: () => [kind, 'replace', '--detach', name, '-'],
+        files: ({ content }) => ({ '-': content }),
+      },
+    ];
+  }
+  return [
+    {
+      name: 'Remove',
+      title: `Remove ${kind} ${object.name}`,
+      destroys: 'Its content is lost.',
+      words: () => [kind, 'rm', name],
+    },
+  ];
+}
+
+/**
+ * The services that use a network, secret or config.
+ * @param {'network' | 'secret' | 'config'} kind
+ * @param {string} id
+ */
+export const usersOf = (kind, id) =>
+  [...swarm.tables.service.values()].filter((service) => service[/** @type {'secrets'} */ (`${kind}s`)].includes(id));
+
+/** @param {Network} network @returns {Action[]} */
+export function networkActions(network) {
+  const use = swarm.tables.usage.get(network.id);
+  if (
+    !takesChanges('deploy', network.stack) ||
+    !mayDeploy(network) ||
+    usersOf('network', network.id).length ||
+    use?.services ||
+    use?.tasks
+  )
+    return [];
+  const name = called(swarm.tables.network.values(), network);
+  return [
+    {
+      name: 'Remove',
+      title: `Remove network ${network.name}`,
+      destroys: 'The network is removed from all nodes.',
+      words: () => ['network', 'rm', name],
+    },
+  ];
+}
+
+/** @param {Certificate} certificate @returns {Action[]} */
+export function certificateActions({ id, service, source }) {
+  if (!takesChanges('administer')) return [];
+  if (!service)
+    return [
+      {
+        name: 'Remove',
+        title: `Remove the certificate of ${id}`,
+        destroys: 'Its key is lost.',
+        words: () => ['certificate', 'rm', id],
+      },
+    ];
+  if (source === 'uploaded') return [];
+  return [
+    {
+      name: 'Renew',
+      title: `Renew the certificate of ${id}`,
+      note: "The order counts against the CA's rate limits.",
+      words: () => ['certificate', 'renew', '--detach', id],
+    },
+  ];
+}

@@ -1,0 +1,92 @@
+// The backups of the swarm's state, and of volumes.
+
+/** @import {Column} from '../table.js' */
+/** @import {BackupSchedule, Volume} from '../types.js' */
+
+import { serviceActions } from '../actions/services.js';
+import { rowActions } from '../dialog.js';
+import { serviceHealth } from '../health.js';
+import { heading, linkTo, nothing, section, status, when } from '../parts.js';
+import { problems } from '../problems.js';
+import { may } from '../session.js';
+import { find, swarm } from '../swarm.js';
+import { table } from '../table.js';
+import { bytes, span } from '../words.js';
+import { problemList } from './overview.js';
+
+/** @param {BackupSchedule} row */
+function schedule({ every }) {
+  if (every === null) return status('off', 'unknown');
+  return every ? `every ${span(every)}` : status('warn', 'none');
+}
+
+/** @type {Column<BackupSchedule>[]} */
+const MANAGER_COLUMNS = [
+  { name: 'Manager', rank: 1, cell: ({ name }) => name },
+  { name: 'Schedule', rank: 1, cell: schedule },
+  { name: 'Newest backup', rank: 1, cell: ({ newest }) => when(newest) },
+  { name: 'Size', rank: 2, cell: ({ size }) => (size ? bytes(size) : '') },
+];
+
+/** @param {Volume} volume */
+const jobsOf = (volume) => volume.backup_jobs.slice(0, 1).flatMap((name) => find(swarm.tables.service, name) ?? []);
+
+/** @type {Column<Volume>[]} */
+const VOLUME_COLUMNS = [
+  { name: 'Volume', rank: 1, cell: ({ name }) => name },
+  { name: 'Node', rank: 3, cell: ({ node }) => node },
+  {
+    name: 'Last backup',
+    rank: 1,
+    cell: ({ last_backup: at }) => (at ? when(at) : status('warn', at === 0 ? 'never' : 'no job')),
+  },
+  { name: 'Job', rank: 1, cell: (volume) => jobsOf(volume).map((job) => linkTo('service', job.id)) },
+  {
+    name: 'State',
+    rank: 2,
+    cell: (volume) =>
+      jobsOf(volume)
+        .map(serviceHealth)
+        .map(({ level, text }) => status(level, text)),
+  },
+  {
+    name: 'Actions',
+    rank: 2,
+    width: '110px',
+    cell: (volume) =>
+      rowActions(
+        jobsOf(volume)
+          .flatMap(serviceActions)
+          .filter(({ name }) => name === 'Run now'),
+      ),
+  },
+];
+
+export function backupsPage() {
+  const managers = swarm.tables.backup.get('all') ?? [];
+  const volumes = swarm.tables.volume
+    .get('all')
+    ?.filter((volume) => volume.services.length || volume.backup_jobs.length);
+  return [
+    heading('Backups', null),
+    problemList(problems().filter(({ kind }) => kind?.endsWith('backup'))),
+    may('administer') &&
+      section(
+        'Services, secrets and other state of the swarm',
+        null,
+        table('Managers', MANAGER_COLUMNS, managers, 'The managers have not reported yet.'),
+        managers.some(({ every }) => every === 0) &&
+          nothing('Only the leader writes backups. Set SKEP_BACKUP_DIR in /etc/default/skepd on every manager.'),
+      ),
+    section(
+      'Volumes in use',
+      null,
+      table(
+        'Volumes',
+        VOLUME_COLUMNS,
+        volumes ?? [],
+        volumes ? 'No service uses a named volume.' : 'The leader has not listed the volumes yet.',
+      ),
+    ),
+  ];
+}

@@ -1,0 +1,39 @@
+//! The stored receivers.
+
+use skep_proto::skep::NotificationReceiver as Receiver;
+use skep_resources::{RecordError, Typed as _};
+use skep_store::{Event, Kind, Selector, Store, UpdateError};
+
+/// The receivers that can be read, and a future that ends when one of them changes.
+pub fn watch(store: &Store) -> (Vec<Receiver>, impl Future<Output = ()> + use<>) {
+    let (view, mut watcher) = store.watch(Selector::kinds(&[Kind::Resource]));
+    let changed = async move {
+        while watcher.next().await.is_ok_and(|commit| !commit.events.iter().any(is_of_receiver)) {}
+    };
+    (skep_resources::list(&view, &[]).flatten().collect(), changed)
+}
+
+fn is_of_receiver(event: &Event) -> bool {
+    let Event::Resource(change) = event else { return false };
+    change.object().is_some_and(|resource| resource.kind == Receiver::KIND)
+}
+
+/// Whether these are versions of one receiver. A name may be removed and added again.
+pub fn is_same(one: &Receiver, other: &Receiver) -> bool {
+    (&one.name, &one.url, one.created_at) == (&other.name, &other.url, other.created_at)
+}
+
+/// Changes a receiver, unless it was removed.
+pub async fn modify(
+    store: &Store,
+    receiver: &Receiver,
+    change: impl FnOnce(&mut Receiver),
+) -> Result<(), UpdateError<RecordError>> {
+    let written = store.update(|tx| {
+        let stored = skep_resources::get(tx, &[&receiver.name])?;
+        let Some(mut stored) = stored.filter(|own| is_same(own, receiver)) else { return Ok(()) };
+        change(&mut stored);
+        skep_resources::save(tx, &stored)
+    });
+    written.await
+}

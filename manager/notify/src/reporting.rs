@@ -1,0 +1,60 @@
+//! The leader's loop that checks the swarm and queues messages. Without receivers it only waits.
+
+use std::time::Duration;
+
+use skep_objects::names;
+use skep_proto::skep::{Notification, NotificationFormat, NotificationReceiver as Receiver};
+use tokio::time::{Instant, sleep_until};
+use tracing::warn;
+
+use crate::{
+    Notifier,
+    compose::{Composed, compose},
+    history::{Check, History},
+    receivers,
+};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The messages that wait for one receiver.
+const OUTBOX_MAX: usize = 10;
+
+/// The source of findings.
+pub trait Checker: Send {
+    /// Checks the swarm; `None` if that has failed. Unless `is_changing`, it may reuse what is
+    /// expensive to find out.
+    fn check(&mut self, is_changing: bool) -> impl Future<Output = Option<Check>> + Send;
+}
+
+pub async fn run(notifier: &Notifier, mut checker: impl Checker) {
+    let mut history = History::new(Instant::now());
+    loop {
+        let (mut receivers, changed) = receivers::watch(&notifier.store);
+        receivers.retain(|receiver| receiver.format() != NotificationFormat::Heartbeat);
+        if receivers.is_empty() {
+            changed.await;
+            history = History::new(Instant::now());
+            continue;
+        }
+        drop(changed);
+        let now = Instant::now();
+        if let Some(check) = checker.check(history.is_changing()).await {
+            history.add(check, now);
+            for receiver in receivers.iter().filter(|own| own.outbox.len() < OUTBOX_MAX) {
+                queue(notifier, receiver, &history).await;
+            }
+        }
+        sleep_until(now + CHECK_INTERVAL).await;
+    }
+}
+
+async fn queue(notifier: &Notifier, receiver: &Receiver, history: &History) {
+    let name_of = |id: &str| names::replace_ids(&notifier.store.view(), id.into(), &[id.into()]);
+    let Some(Composed { message, reported }) = compose(receiver, history, name_of) else { return };
+    let written = receivers::modify(&notifier.store, receiver, |stored| {
+        stored.reported = reported;
+        stored.outbox.push(Notification { created_at: notifier.now(), ..message });
+    });
+    if let Err(error) = written.await {
+        warn!(failing = "notifications", subject = receiver.name, %error, "cannot queue a message");
+    }
+}

@@ -1,0 +1,68 @@
+//! Where the files of a project come from. No other module opens one.
+
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io::{self, Cursor, Read},
+    path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
+};
+
+use prost::bytes::Bytes;
+
+/// The folder that uploaded files appear to be in.
+pub const UPLOAD_FOLDER: &str = "/(uploaded)";
+
+#[derive(Clone, Default)]
+pub enum FileSystem {
+    /// The files and the standard input of this process.
+    #[default]
+    Local,
+    /// Only these files, by name. Browsers do not tell their folders.
+    Uploaded(Arc<BTreeMap<String, Upload>>),
+}
+
+pub struct Upload {
+    content: Bytes,
+    /// The path by which it was first read.
+    path: OnceLock<PathBuf>,
+}
+
+impl FileSystem {
+    pub fn uploaded(files: BTreeMap<String, Bytes>) -> FileSystem {
+        let upload = |(name, content)| (name, Upload { content, path: OnceLock::new() });
+        FileSystem::Uploaded(Arc::new(files.into_iter().map(upload).collect()))
+    }
+
+    pub fn open(&self, path: &Path) -> io::Result<Box<dyn Read>> {
+        let FileSystem::Uploaded(files) = self else { return Ok(Box::new(File::open(path)?)) };
+        let missing = || io::Error::new(io::ErrorKind::NotFound, "upload this file too");
+        let upload = files.get(name(path)).ok_or_else(missing)?;
+        let path = Path::new(UPLOAD_FOLDER).join(path);
+        if *upload.path.get_or_init(|| path.clone()) != path {
+            return Err(io::Error::other("two files have this name; rename one to upload both"));
+        }
+        Ok(Box::new(Cursor::new(upload.content.clone())))
+    }
+
+    pub fn is_local(&self) -> bool {
+        matches!(self, FileSystem::Local)
+    }
+
+    /// Whether there is something to read at this path.
+    pub fn has(&self, path: &Path) -> bool {
+        match self {
+            FileSystem::Local => path.exists() && !path.is_dir(),
+            FileSystem::Uploaded(files) => files.contains_key(name(path)),
+        }
+    }
+
+    /// The path without links, if the file exists.
+    pub fn canonical(&self, path: PathBuf) -> PathBuf {
+        if self.is_local() { path.canonicalize().unwrap_or(path) } else { path }
+    }
+}
+
+fn name(path: &Path) -> &str {
+    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+}

@@ -110,6 +110,9 @@ pub fn confirmed(question: &str) -> Result<bool, Failure> {
 /// Like [`confirmed`]; `None` at the end of the input, if it is not a terminal.
 pub fn answered(question: &str) -> Result<Option<bool>, Failure> {
     eprint!("{question}");
+    if crate::console::is_captured() {
+        return Err(Failure::Invalid("this needs an answer; run it in a terminal".into()));
+    }
     let line = skep_input::read_line(io::stdin().lock());
     let line = line.map_err(|source| no_text("the answer", source))?;
     if !io::stdin().is_terminal() {

@@ -26,7 +26,6 @@ const ALLOWED: &[Allowed] = &[
     reads(["audit", "--format=json"], &["--limit", "--refused"]),
     reads(["stats", "--history"], &["--format", "--node"]),
     reads(["stats", "--no-stream"], &["--format", "--by", "--node"]),
-    reads(["service", "diff"], &[]),
     reads(["user", "ls"], &["--format"]),
     reads(["user", "inspect"], &["--format"]),
     reads(["service", "explain"], &["--format"]),

@@ -123,7 +123,7 @@ test('one crash is one problem with its remedies, and a service that starts is n
         ],
       },
     });
-    assert.deepEqual(titles(), ['bad: Service-update']);
+    assert.deepEqual(titles(), ['bad: service-update']);
     return problems()[0].remedies?.map(({ name }) => name);
   };
   assert.deepEqual(remedies('operate', 'logs'), ['Roll back', 'Logs', 'Details']);
@@ -176,7 +176,7 @@ test('findings come first, and no hint says to scale a service with local data',
     },
   });
   assert.deepEqual(titles(), [
-    'bad: N1 is down',
+    'bad: n1 is down',
     'warn: No manager may fail',
     'hint: web has a single replica',
     'hint: web has no health check',

@@ -70,7 +70,7 @@ const wordsOf = ({ action, values }) => action.words(trimmed(action, values));
 /** @param {Dialog} dialog */
 const filesOf = ({ action, values, uploads }) => ({ ...uploads, ...action.files?.(trimmed(action, values)) });
 /** @param {Dialog} dialog */
-const previewOf = (dialog) => dryRun(wordsOf(dialog)) ?? dialog.action.preview;
+const previewOf = (dialog) => dryRun(wordsOf(dialog));
 
 /** Pasted names often have a space around them. @param {Action} action @param {Record<string, string>} values */
 const trimmed = (action, values) =>
@@ -84,8 +84,7 @@ async function review(dialog) {
   if (!words) return;
   enter(dialog, 'checks', null);
   const printed = await run(words, filesOf(dialog));
-  if (edits === dialog.edits)
-    enter(dialog, hasFailed(printed) && !dialog.action.preview ? 'edits' : 'reviewed', printed);
+  if (edits === dialog.edits) enter(dialog, hasFailed(printed) ? 'edits' : 'reviewed', printed);
 }
 
 /** @param {Dialog} dialog */

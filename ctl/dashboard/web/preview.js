@@ -8,8 +8,8 @@ import { capitalized } from './words.js';
 
 /** The commands that have `--dry-run`. @type {Record<string, string[]>} */
 const DRY_RUNS = {
-  service: ['create', 'update', 'scale', 'rollback', 'release', 'rebalance', 'rm'],
-  stack: ['deploy', 'rollback', 'rm'],
+  service: ['create', 'update', 'scale', 'rollback', 'promote', 'abort', 'release', 'rebalance', 'rm'],
+  stack: ['deploy', 'rollback', 'promote', 'abort', 'rm'],
   node: ['drain', 'update', 'promote', 'demote', 'prune', 'rm'],
   volume: ['move', 'pin', 'unpin', 'rm'],
   secret: ['replace', 'rm'],

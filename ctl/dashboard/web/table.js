@@ -59,7 +59,7 @@ export function table(name, columns, rows, empty = 'Nothing here.') {
       h('td', { colspan: columns.length, style: { height: `${count * ROW_HEIGHT}px` } }),
     );
   const classes = (/** @type {Column<T>} */ column) =>
-    `rank-${column.rank ?? 2}${column.isNumber ? ' number' : ''}${column.name === 'Actions' ? ' has-actions' : ''}`;
+    `rank-${column.rank ?? 2}${column.isNumber ? ' number' : ''}${column.width?.endsWith('px') ? ' fixed' : ''}`;
   return h(
     'table',
     { key: name, 'aria-label': name, 'aria-rowcount': rows.length + 1 },

@@ -81,7 +81,7 @@ export function span(duration) {
 /** @param {number} at */
 export const ago = (at) => (at ? `${span(now() - at)} ago` : '');
 
-const dateAndTime = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'medium' });
+const dateAndTime = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'medium', hourCycle: 'h23' });
 const timeOfDay = new Intl.DateTimeFormat(undefined, {
   hour: '2-digit',
   minute: '2-digit',
@@ -101,5 +101,5 @@ export const clock = (at) => (at ? timeOfDay.format(at) : '');
  */
 export const taskName = (service, task, hostname) => `${service}.${task.slot || hostname || task.node || '?'}`;
 
-/** @param {string} text */
-export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+/** A text that begins with a name such as `web.1` stays as it is. @param {string} text */
+export const capitalized = (text) => text.replace(/^(?!skep)[a-z](?=[a-z]*(,? |$))/, (letter) => letter.toUpperCase());

@@ -147,7 +147,7 @@ async fn keep_current(proxies: Arc<Proxies>, id: String, mut plans: watch::Recei
         let error = sent.unwrap_or_else(|_| Err(Status::unavailable("timeout"))).err();
         let problem = error.map(|status| {
             format!(
-                "the proxy on {} gets no new routes and certificates: {}",
+                "the proxy on {} may get no new routes and certificates: {}",
                 node.hostname,
                 status.message()
             )

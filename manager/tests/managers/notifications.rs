@@ -110,6 +110,8 @@ async fn failed_changes_are_reported_and_the_url_is_never_shown() {
     let cluster = SkepdCluster::form(skepd(), 1).await.unwrap();
     let (mut receiver, manager) = (Receiver::start().await, &cluster.managers[0]);
     let _fleet = worker(&cluster.managers).await;
+    // The audit log begins with the first user.
+    run(manager, "user create alice");
     let refused = run(manager, &format!("notify add chat {}-typo", receiver.url));
     assert!(refused.contains("404 Not Found") && refused.contains("was not added"), "{refused}");
     assert!(run(manager, &format!("notify add chat {}", receiver.url)).contains("accepted"));

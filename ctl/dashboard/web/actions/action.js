@@ -14,9 +14,9 @@ import { swarm } from '../swarm.js';
  * @typedef {Record<string, string>} Values
  *
  * `destroys` says what is lost, and `note` what happens otherwise. `load` gives the first values, and may throw. `files`
- * are sent with the command. `preview` is shown if the command has no dry run. `next` is the page after a success.
+ * are sent with the command. `next` is the page after a success.
  * @typedef {{name: string, title: string, fields?: Field[], words: (values: Values) => string[], destroys?: string,
- *   note?: string, load?: () => Promise<Values>, files?: (values: Values) => Values, preview?: string[],
+ *   note?: string, load?: () => Promise<Values>, files?: (values: Values) => Values,
  *   showsOutput?: boolean, next?: (values: Values) => string}} Action
  */
 

@@ -90,6 +90,8 @@ export function networkActions(network) {
   if (
     !takesChanges('deploy', network.stack) ||
     !mayDeploy(network) ||
+    network.ingress ||
+    'com.docker.swarm.predefined' in network.labels ||
     usersOf('network', network.id).length ||
     use?.services ||
     use?.tasks

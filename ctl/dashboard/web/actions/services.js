@@ -105,13 +105,13 @@ export const canaryActions = (kind, name, shown) => [
     name: 'Promote',
     title: `Promote the canaries of ${shown}`,
     note: 'The update continues with its next step, or with all tasks.',
-    preview: kind === 'service' ? ['service', 'diff', name] : undefined,
+
     words: () => [kind, 'promote', '--detach', name],
   },
   {
     name: 'Abort',
     title: `Abort the canaries of ${shown}`,
-    note: 'They return to the stable settings at once.',
+    note: `They return to the stable settings at once.${kind === 'stack' ? ' The rest of their deployment is undone too.' : ''}`,
     words: () => [kind, 'abort', '--detach', name],
   },
 ];

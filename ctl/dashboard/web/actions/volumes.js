@@ -27,7 +27,7 @@ export function volumeActions({ name, node, node_id: id, services, is_busy: isBu
   );
   /** @type {Action[]} */
   const actions = [];
-  if (targets.length && own?.state === 'ready') {
+  if (targets.length && own?.daemon && own?.state === 'ready') {
     const options = targets.sort(byName).map((target) => target.name);
     actions.push({
       name: 'Move',

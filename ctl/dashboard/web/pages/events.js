@@ -17,6 +17,7 @@ import { capitalized, clock, plural, time } from '../words.js';
 /** @param {SwarmEvent} event */
 function level({ kind, action, changes }) {
   const news = changes?.['state.new'] ?? changes?.['updatestate.new'] ?? '';
+  if (changes?.['canary.new']) return 'busy';
   if (kind === 'task' || news === 'down' || news === 'disconnected' || news.endsWith('paused')) return 'bad';
   if (news === 'updating' || news === 'rollback_started') return 'busy';
   return action === 'remove' ? 'off' : 'ok';
@@ -24,6 +25,8 @@ function level({ kind, action, changes }) {
 
 /** What has changed: "image nginx:1 → nginx:2". @param {Record<string, string>} changes */
 function changed(changes) {
+  // Canaries that wait for their promotion are stored as a paused update.
+  if (changes['canary.new']) return changes['canary.new'];
   const names = new Set(
     Object.keys(changes)
       .filter((key) => key !== 'name')
@@ -31,6 +34,7 @@ function changed(changes) {
   );
   return [...names]
     .map((name) => {
+      if (name === 'canary') return 'canary step ended';
       if (name === 'leader') return changes['leader.new'] === 'true' ? 'leads now' : 'no longer leads';
       const [before, after] = [changes[`${name}.old`], changes[`${name}.new`]].map((value) =>
         value?.replace(/@sha256:.*/, '').replace('_', ' '),

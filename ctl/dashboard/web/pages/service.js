@@ -20,6 +20,9 @@ import { specSections } from './spec.js';
 import { inOrder, taskColumns } from './tasks.js';
 import { usagePlots } from './usage.js';
 
+/** A longer list of tasks comes last, so that it does not hide the settings. */
+const TASKS_FIRST_MAX = 15;
+
 /** Old and new versions side by side, until the update is over. @param {Service} service @param {Health} health */
 function versions(service, health) {
   const update = service.update;
@@ -79,6 +82,11 @@ export function servicePage(given) {
   const health = serviceHealth(service);
   const tasks = inOrder(tasksOfService(id));
   const current = tasks.filter(isCurrent);
+  const taskList = section(
+    'Tasks',
+    count(current.length, tasks.length, 'tasks'),
+    table('Tasks', taskColumns(id), tasks, 'It has no tasks.'),
+  );
   const named = (/** @type {'secret' | 'config'} */ kind) =>
     service[/** @type {'secrets'} */ (`${kind}s`)].map((one) => swarm.tables[kind].get(one)?.name ?? one).join(', ');
   return [
@@ -120,14 +128,11 @@ export function servicePage(given) {
       ['ID', h('code', null, id)],
       ['Labels', labelList(service.labels)],
     ]),
+    tasks.length <= TASKS_FIRST_MAX && taskList,
     h('div.sections', { key: 'spec' }, specSections(service)),
     usagePlots(id),
     runs(service),
     revisions(service),
-    section(
-      'Tasks',
-      count(current.length, tasks.length, 'tasks'),
-      table('Tasks', taskColumns(id), tasks, 'It has no tasks.'),
-    ),
+    tasks.length > TASKS_FIRST_MAX && taskList,
   ];
 }

@@ -1,9 +1,18 @@
 //! `skep service promote` and `abort`.
 
 use skep_ctl_base::{
-    connect::Connection, errors::Failure, name_arg::NameArg, resolve::resolve, session::Session,
+    connect::Connection,
+    errors::{Failure, one_line},
+    name_arg::NameArg,
+    resolve::resolve,
+    session::Session,
 };
-use skep_ctl_operations::wait::{Operation, WaitOptions};
+use skep_ctl_operations::{
+    diff::differences,
+    dry_run::DryRun,
+    wait::{Operation, WaitOptions},
+};
+use skep_objects::{labels, names, update_phase::UpdatePhase};
 use skep_proto::{
     skep::{AbortCanariesRequest, CanarySelector, PromoteCanariesRequest, canary_selector::Target},
     swarmkit::Service,
@@ -18,6 +27,8 @@ pub struct Promote {
     force: bool,
     #[command(flatten)]
     wait: WaitOptions,
+    #[command(flatten)]
+    dry_run: DryRun,
     /// ID, ID prefix or name
     #[arg(add = NameArg::OF_GROUP)]
     service: String,
@@ -29,6 +40,8 @@ pub struct Promote {
 pub struct Abort {
     #[command(flatten)]
     wait: WaitOptions,
+    #[command(flatten)]
+    dry_run: DryRun,
     /// ID, ID prefix or name
     #[arg(add = NameArg::OF_GROUP)]
     service: String,
@@ -39,6 +52,9 @@ impl Promote {
     /// complete.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let service: Service = resolve(&session.connection, &self.service).await?;
+        if self.dry_run.is_asked() {
+            return preview(&mut session, vec![service], Operation::Update).map(drop);
+        }
         promote(
             &session.connection,
             Target::ServiceId(service.id.clone()),
@@ -55,10 +71,44 @@ impl Abort {
     /// Prints the service as it was named, and waits until all tasks have the stable spec.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let service: Service = resolve(&session.connection, &self.service).await?;
+        if self.dry_run.is_asked() {
+            return preview(&mut session, vec![service], Operation::Rollback).map(drop);
+        }
         abort(&session.connection, Target::ServiceId(service.id.clone()), &self.service).await?;
         session.output.line(&self.service)?;
         self.wait.wait(&session.connection, &service, Operation::Rollback).await
     }
+}
+
+/// Prints what a promotion would change in the stable tasks, or an abort in the canaries. Returns
+/// the services that have canaries.
+pub fn preview(
+    session: &mut Session,
+    mut services: Vec<Service>,
+    operation: Operation,
+) -> Result<Vec<Service>, Failure> {
+    services.retain(|service| match UpdatePhase::of(service) {
+        UpdatePhase::Failed => labels::has(service, labels::CANARY),
+        phase => phase.is_canary_step(),
+    });
+    if services.is_empty() {
+        return Err(Failure::Invalid("no canary update is in progress".into()));
+    }
+    for service in &services {
+        let [stable, canary] = [&service.previous_spec, &service.spec]
+            .map(|spec| spec.as_ref().map(skep_shapes::inspect::service_spec).unwrap_or_default());
+        let (verb, found) = match operation {
+            Operation::Rollback => ("abort", differences(&canary, &stable)),
+            _ => ("promote", differences(&stable, &canary)),
+        };
+        let (name, status) =
+            (names::service(service), service.update_status.clone().unwrap_or_default());
+        session
+            .output
+            .line(one_line(&format!("Would {verb} service {name} ({})", status.message)))?;
+        found.iter().try_for_each(|own| session.output.line(format!("    {}", own.line())))?;
+    }
+    Ok(services)
 }
 
 /// Promotes the canaries of the service or stack with this name, and returns their services.

@@ -6,15 +6,18 @@ use skep_ctl_base::{
     objects::Stored as _,
     session::Session,
 };
-use skep_ctl_operations::wait::{Operation, WaitOptions};
+use skep_ctl_operations::{
+    dry_run::DryRun,
+    wait::{Operation, WaitOptions},
+};
 use skep_deployer::history::{History, Record};
 use skep_proto::{
     skep::{DeploymentRequest, canary_selector::Target, deployment_request::Source},
     swarmkit::Service,
 };
 
-use super::{deployments, fallback, follow::follow};
-use crate::service::canary::{abort, promote};
+use super::{deployments, fallback, follow::follow, list, show};
+use crate::service::canary::{abort, preview, promote};
 
 /// Promote the canaries of all services of a stack, or none if any has not passed
 #[derive(Debug, clap::Args)]
@@ -25,6 +28,8 @@ pub struct Promote {
     force: bool,
     #[command(flatten)]
     wait: WaitOptions,
+    #[command(flatten)]
+    dry_run: DryRun,
     /// Name of the stack
     #[arg(add = NameArg::OF_GROUP)]
     stack: String,
@@ -39,6 +44,8 @@ pub struct Promote {
 pub struct Abort {
     #[command(flatten)]
     wait: WaitOptions,
+    #[command(flatten)]
+    dry_run: DryRun,
     /// Name of the stack
     #[arg(add = NameArg::OF_GROUP)]
     stack: String,
@@ -48,6 +55,10 @@ impl Promote {
     /// Prints a line for each service, and waits until the next step holds or the deployment has
     /// ended.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        if self.dry_run.is_asked() {
+            let all = list::services(&session.connection, &self.stack).await?;
+            return preview(&mut session, all, Operation::Update).map(drop);
+        }
         let records = records(&session, &self.stack).await?;
         let is_incomplete = records
             .first()
@@ -87,9 +98,15 @@ impl Abort {
     /// Prints a line for each service, and waits until the stack is as it was before.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let records = records(&session, &self.stack).await?;
-        let services =
-            abort(&session.connection, Target::Stack(self.stack.clone()), &self.stack).await?;
-        report(&mut session, "Aborting", &services)?;
+        let services = if self.dry_run.is_asked() {
+            let all = list::services(&session.connection, &self.stack).await?;
+            preview(&mut session, all, Operation::Rollback)?
+        } else {
+            let services =
+                abort(&session.connection, Target::Stack(self.stack.clone()), &self.stack).await?;
+            report(&mut session, "Aborting", &services)?;
+            services
+        };
         // Canaries of `docker stack deploy` or of single updates belong to no deployment.
         let was_aborted = |name: &str| services.iter().any(|service| service.name() == name);
         let is_deploying = records.first().is_some_and(|newest| {
@@ -103,11 +120,20 @@ impl Abort {
             eprintln!(
                 "Warning: these canaries belong to no deployment of 'skep stack deploy', so no other service goes back"
             );
+            if self.dry_run.is_asked() {
+                return Ok(());
+            }
             return wait_for(&session, &services, &self.wait, Operation::Rollback).await;
         };
         let source = Some(Source::RollbackTo(worked.deployment.number));
         let request =
             DeploymentRequest { stack: self.stack.clone(), source, ..DeploymentRequest::default() };
+        if self.dry_run.is_asked() {
+            session
+                .output
+                .line(format!("Would roll back to deployment {}", worked.deployment.number))?;
+            return show::dry_run(&mut session, &request).await;
+        }
         let plan = deployments::submit(&session.connection, &request).await?;
         session.output.line(format!("Rolling back to deployment {}", plan.rollback_to))?;
         let number = plan.deployment.map_or(0, |deployment| deployment.number);

@@ -88,6 +88,7 @@ impl Drain {
         }
         let mut leaving = leaving_tasks(&session.connection, &nodes).await?;
         leaving.retain(|task| !task.volumes.iter().any(|volume| moved.contains(&volume.name)));
+        warn_about_data(&leaving);
         if self.dry_run {
             let row = |task: &LeavingTask| {
                 let data = if task.is_sticky || task.pinned_volume.is_some() {
@@ -99,7 +100,7 @@ impl Drain {
             };
             return session.output.table(COLUMNS, leaving.iter().map(row));
         }
-        warn_about_data(&leaving);
+
         let node_ids: Vec<String> = nodes.iter().map(|node| node.id.clone()).collect();
         let at_deadline = match self.at_deadline {
             Some(AtDeadline::Activate) => DeadlineAction::Activate,

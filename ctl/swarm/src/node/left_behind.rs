@@ -111,7 +111,9 @@ pub fn warn_about_data(tasks: &[LeavingTask]) {
     for LeavingTask { name, node, data, is_sticky, pinned_volume, .. } in tasks {
         let text = match (is_sticky, pinned_volume, data.join(" and ").as_str()) {
             (_, Some(volume), _) => format!(
-                "{name} stops, and waits until {node} is active again or you move volume {volume}; see 'skep node drain --move-volumes'"
+                "{name} {}stops, and waits until {node} is active again or you move volume \
+                 {volume}; see 'skep node drain --move-volumes'",
+                if *is_sticky { "is sticky: it " } else { "" }
             ),
             (true, ..) => format!(
                 "{name} is sticky: it stops, and waits until {node} is active again or you release it"

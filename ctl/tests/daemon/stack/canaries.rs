@@ -29,6 +29,16 @@ fn a_deployment_holds_until_it_is_promoted_or_aborted() {
     assert!(deploy("app:2").contains("Deployment 2 holds"));
     assert_eq!(running("app:2"), 3);
     assert!(text(&daemon.run("skep doctor")).contains("skep service promote shop_api"));
+    for (line, expected) in [
+        ("stack promote --dry-run shop", "app:1 -> app:2"),
+        ("service promote --dry-run shop_api", "Would promote service shop_api"),
+        ("service abort --dry-run shop_api", "app:2 -> app:1"),
+        ("stack abort --dry-run shop", "Would roll back to deployment 1"),
+    ] {
+        let printed = text(&daemon.run(&format!("skep {line}")));
+        assert!(printed.contains(expected), "{line}: {printed}");
+    }
+    assert_eq!(running("app:2"), 3);
     succeeds(&daemon, "skep stack abort --quiet shop");
     assert_eq!(running("app:1"), 5);
 

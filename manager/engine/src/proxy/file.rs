@@ -9,7 +9,6 @@ use std::{
 
 use aws_lc_rs::digest::{SHA256, digest};
 use parking_lot::Mutex;
-use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 pub struct ProxyFile {
     state_dir: PathBuf,
@@ -80,16 +79,19 @@ impl ProxyFile {
     }
 
     /// Before a restore, the state folder is renamed, and a running proxy keeps the folder in it.
-    /// This takes that folder back, so that the proxy needs no restart.
-    pub fn take_back(&self, mounted: &Path) -> io::Result<()> {
-        let Some(parent) = self.state_dir.parent().filter(|_| !self.is_at(mounted)) else {
+    /// This copies the file there. The folder cannot be moved back: Traefik would stop watching it.
+    pub fn copy_to_former(&self, mounted: &Path) -> io::Result<()> {
+        let Some((parent, wanted)) = self.state_dir.parent().zip(identity(mounted)) else {
             return Ok(());
         };
-        let mut siblings = fs::read_dir(parent)?.flatten().map(|entry| entry.path().join("proxy"));
-        let wanted = identity(mounted);
-        if let Some(old) = siblings.find(|folder| wanted.is_some() && identity(folder) == wanted) {
-            self.create_folder()?;
-            renameat_with(CWD, old, CWD, self.folder(), RenameFlags::EXCHANGE)?;
+        let mut siblings =
+            fs::read_dir(parent)?.flatten().map(|entry| ProxyFile::new(&entry.path()));
+        if let Some(former) = siblings.find(|other| identity(&other.folder()) == Some(wanted)) {
+            let content = zeroize::Zeroizing::new(fs::read(self.path())?);
+            let digest = digest(&SHA256, &content);
+            if !former.update(digest.as_ref(), &[])? {
+                former.update(digest.as_ref(), &content)?;
+            }
         }
         Ok(())
     }

@@ -102,12 +102,7 @@ impl Proxy {
         let mut state = self.state.lock().await;
         state.last_command_at = Some(Instant::now());
         self.challenges.add(challenges);
-        if let Some(id) = container_ids.first().filter(|_| state.listeners.is_empty())
-            && let Ok(container) = self.container(id).await
-        {
-            // If this fails, `listen` says what to do.
-            let _ = self.with_file(move |file| file.take_back(&mounted(&container))).await;
-        }
+
         if !self.with_file(move |file| file.update(&file_digest, &content)).await? {
             return Err(Status::not_found("the node has another file"));
         }
@@ -126,6 +121,8 @@ impl Proxy {
         let container = self.container(id).await?;
         let path = mounted(&container);
         if !self.with_file(move |file| Ok(file.is_at(&path))).await? {
+            // The leader repeats a command that has failed, so routes stay current meanwhile.
+            self.with_file(move |file| file.copy_to_former(&mounted(&container))).await?;
             let advice = "restart it with 'skep service update --force'";
             let folder = self.file.folder();
             return Err(Status::failed_precondition(format!(

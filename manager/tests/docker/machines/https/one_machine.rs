@@ -47,6 +47,21 @@ async fn what_is_missing_is_explained_and_a_restore_orders_nothing() {
     assert_eq!(lab.wait_for(machine, "shop.example.org", 200), certificate);
     assert_eq!(lab.orders(), orders);
 
+    // As in the manual, with the proxy running.
+    let proxy = machine.sh("docker ps --quiet --filter name=skep-proxy");
+    machine.sh("skep backup create second.backup");
+    machine.stop_skepd();
+    machine.sh("mv skep skep.old");
+    machine.start_skepd(&[]);
+    machine.sh(&format!(
+        "skep backup restore --advertise-addr {} second.backup",
+        machine.host().addr()
+    ));
+    machine.sh_until("skep certificate ls", "restart it with 'skep service update --force'");
+    machine.sh("skep service scale --detach web=0");
+    lab.wait_for(machine, "shop.example.org", 503);
+    assert_eq!(machine.sh("docker ps --quiet --filter name=skep-proxy"), proxy);
+
     machine.sh(&format!("skep proxy config | grep {TRAEFIK} && skep service update -d --env-add A=1 skep-proxy_traefik"));
     machine.refuses("skep proxy enable", 1, "would discard");
     machine.sh("skep proxy disable");

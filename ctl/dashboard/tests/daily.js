@@ -146,7 +146,7 @@ async function refusals(page, offered) {
 /** A shell is audited, and ends with the role. @param {Page} page */
 async function revocation(page) {
   await visit(page, '/services/shop_app');
-  await inShell(page, 'echo $MODE', 'right');
+  await inShell(page, 'seq 30000; echo $MODE', '30000right');
   assert.match(skep('audit'), /debugger +dashboard\S* +Exec +shop_app/);
   skep('user', 'grant', 'debugger', 'viewer');
   skep('user', 'revoke', '--stack=shop', 'debugger', 'debugger');

@@ -195,6 +195,20 @@ assert.equal(lookups, 0);
 await root(`stack allow shop registry=${local}`);
 await update();
 assert.notEqual(lookups, 0);
+
+// A typed login must be confirmed by its registry, which this one never does.
+const base64 = (text) => Buffer.from(text).toString('base64');
+for (const [host, refusal] of [
+  [local, /has not confirmed this login/],
+  ['other.test', /no image is from the registry/],
+]) {
+  const files = {
+    file: base64(`services: {web: {image: '${local}/app'}}`),
+    'registry login': base64(JSON.stringify({ [host]: { auth: base64('ci:typo') } })),
+  };
+  const words = ['stack', 'deploy', '--detach', '--compose-file=file', '--with-registry-auth', 'shop'];
+  assert.match(await run(alice, { words, files }), refusal);
+}
 await root('user revoke corp:shop-team deployer --stack shop');
 
 // Without the provider, sessions and pipelines go on, and nobody new gets in.

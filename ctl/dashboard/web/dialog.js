@@ -26,6 +26,8 @@ let notice = null;
 
 /** How long a notice stays. */
 const NOTICE_TIME = 6_000;
+/** A window waits this long for its dry run, so that it opens with the warnings and its buttons do not move. */
+const OPEN_TIMEOUT = 1_000;
 
 /** @param {Action} action */
 export async function openAction(action) {
@@ -41,17 +43,18 @@ export async function openAction(action) {
     changed(isComplete) {
       dialog.edits += 1;
       enter(dialog, previewOf(dialog) ? 'edits' : 'reviewed', null);
-      if (isComplete && isFilledIn(dialog)) review(dialog);
+      return isComplete && isFilledIn(dialog) ? review(dialog) : undefined;
     },
     failed: (err) => enter(dialog, 'edits', { code: 1, out: '', err }),
   };
   try {
     if (action.load) Object.assign(dialog.values, await action.load());
-    dialog.changed(!hasEditor(action));
+    await Promise.race([dialog.changed(!hasEditor(action)), new Promise((done) => setTimeout(done, OPEN_TIMEOUT))]);
   } catch (error) {
     dialog.failed(/** @type {Error} */ (error).message);
   }
   open = dialog;
+  redraw();
 }
 
 /** @param {Dialog} dialog @param {Dialog['state']} state @param {Printed | null} printed */

@@ -8,7 +8,7 @@ import { grouped } from './swarm.js';
 
 /**
  * `changed` is told whether the value is complete, which typed text is not.
- * @typedef {{values: Values, uploads: Record<string, Uint8Array>, changed: (isComplete: boolean) => void,
+ * @typedef {{values: Values, uploads: Record<string, Uint8Array>, changed: (isComplete: boolean) => Promise<void> | void,
  *   failed: (message: string) => void}} Form
  */
 

@@ -53,20 +53,28 @@ function target({ kind, objects }, tables) {
   return path(kind.startsWith('service') || tables.service.has(objects[0]) ? 'services' : 'managers');
 }
 
+/** These findings have no command, because the choice is the operator's. @param {Finding} finding @param {Service} service */
+function dataRemedies({ kind, advice: text }, service) {
+  if (kind === 'sticky-slots') return [...button(service, 'Release'), { name: 'Volumes', href: path('volumes') }];
+  return text.includes('skep.sticky=true') ? button(service, 'Make sticky') : [];
+}
+
 /** @param {string} key @param {Finding[]} group @param {Tables} tables @returns {Problem} */
 function problem(key, group, tables) {
   const [first, ...others] = group.sort((a, b) => SYMPTOMS.indexOf(a.kind) - SYMPTOMS.indexOf(b.kind));
   const service = tables.service.get(first.objects[0]);
   const remedies = [
     ...group.flatMap((finding) => finding.commands).flatMap(remedy),
-    ...(service && first.kind === 'sticky-slots' ? button(service, 'Release') : []),
+    ...(service ? dataRemedies(first, service) : []),
   ];
   return {
     key,
     kind: first.kind,
     level: group.some((finding) => finding.is_problem) ? 'bad' : 'warn',
     title: capitalized(first.what),
-    detail: [...others.slice(0, 2).map(({ what }) => `${capitalized(what)}.`), first.advice].join(' '),
+    detail: [...others.slice(0, 2).map(({ what }) => `${capitalized(what)}.`), first.advice.replace(/:$/, '.')].join(
+      ' ',
+    ),
     href: target(first, tables),
     remedies: [...new Map(remedies.map((one) => [one.name, one])).values()],
   };
@@ -160,7 +168,16 @@ const unchecked = (tables) =>
     'Unless its image has one, an update continues even if the new version does not respond.',
   );
 
+/** @type {Rule} */
+function backups(tables) {
+  const lacksSchedule = tables.backup.get('all')?.some(({ every }) => every === 0);
+  const lacksJob = tables.volume.get('all')?.some((volume) => volume.services.length && volume.last_backup === null);
+  if (!lacksSchedule && !lacksJob) return [];
+  const title = lacksJob ? 'A volume in use has no backup job' : 'A manager writes no backups';
+  return [{ key: 'backups', level: 'hint', title, detail: 'See what is not backed up.', href: path('backups') }];
+}
+
 /** The managers send the most severe findings first. @type {Rule[]} */
-const RULES = [findings, room, single, unchecked];
+const RULES = [findings, backups, room, single, unchecked];
 
 export const problems = computed((tables) => RULES.flatMap((rule) => rule(tables)));

@@ -32,7 +32,7 @@ const BUTTONS = [
   ['node update', 'Update node'],
   ['swarm update --image-cleanup', 'Turn on image cleanup'],
   ['swarm update --lost-nodes-at-once', 'Replace their tasks', 'The old tasks may still run on the silent nodes.'],
-  ['volume pin', 'Pin'],
+  ['volume pin', 'Pin this copy too'],
   ['volume cancel', 'Stop the operation'],
   ['certificate renew', 'Renew'],
 ];
@@ -59,7 +59,9 @@ export function remedy(command) {
   // A manager that was demoted can be removed without force.
   if (!takesChanges('administer') || command.includes('--force')) return [];
   const node = [...swarm.tables.node.values()].find(({ id, daemon }) => id === last || daemon === last);
-  const name = node && verb === 'rm' ? `Remove ${node.id === last ? '' : 'skepd of '}${node.name}` : button[1];
+  if (verb === 'rm' && node?.role === 'manager') return [];
+  const whose = verb === 'rm' && node?.id !== last ? 'skepd of ' : '';
+  const name = node && ['rm', 'demote'].includes(verb) ? `${button[1]} ${whose}${node.name}` : button[1];
   const words = [...command.slice(1), ...(verb === 'renew' ? ['--detach'] : [])];
   return [{ name, action: { name, title: name, destroys: button[2], words: () => words } }];
 }

@@ -51,21 +51,35 @@ const spans = (row) =>
 /** Its rows are drawn apart from the page, which may be slow to draw. @param {Terminal} terminal @param {HTMLElement} box */
 function start(terminal, box) {
   const [cell, scrolled, rows] = box.children;
+  /** What has arrived since the last drawing. @type {Screen | null} */
+  let pending = null;
+  let rest = 0;
+
+  function draw() {
+    if (!pending) return;
+    const began = performance.now();
+    const wasAtEnd = box.scrollTop + box.clientHeight >= box.scrollHeight - 20;
+    for (const row of pending.scrolled) show(scrolled.appendChild(document.createElement('div')), spans(row));
+    [...scrolled.children].slice(0, -SCROLLED_MAX).forEach((row) => row.remove());
+    show(
+      rows,
+      pending.rows.map((row) => h('div', null, spans(row))),
+    );
+    if (wasAtEnd) box.scrollTop = box.scrollHeight;
+    pending = null;
+    // Leaves the browser time for keys such as Ctrl-C.
+    rest = 2 * (performance.now() - began);
+  }
+
   return connect(terminal.task.id, {
     size() {
       const { width, height } = cell.getBoundingClientRect();
       return [Math.floor(box.clientWidth / width) || 0, Math.floor(box.clientHeight / height) || 0];
     },
     show(screen) {
-      const wasAtEnd = box.scrollTop + box.clientHeight >= box.scrollHeight - 20;
+      if (!pending) setTimeout(draw, rest);
       terminal.screen = screen;
-      for (const row of screen.scrolled) show(scrolled.appendChild(document.createElement('div')), spans(row));
-      [...scrolled.children].slice(0, -SCROLLED_MAX).forEach((row) => row.remove());
-      show(
-        rows,
-        screen.rows.map((row) => h('div', null, spans(row))),
-      );
-      if (wasAtEnd) box.scrollTop = box.scrollHeight;
+      pending = { ...screen, scrolled: [...(pending?.scrolled ?? []), ...screen.scrolled].slice(-SCROLLED_MAX) };
     },
     end(error) {
       terminal.end = error;

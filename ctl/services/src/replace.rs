@@ -13,7 +13,7 @@ use skep_ctl_base::{
 use skep_ctl_operations::{
     change::change,
     dry_run::DryRun,
-    payloads,
+    payloads, plan,
     wait::{Operation, WaitOptions},
 };
 use skep_deployer::{
@@ -22,7 +22,10 @@ use skep_deployer::{
     references::container,
 };
 use skep_objects::{cron::is_scheduled, service::is_job};
-use skep_proto::swarmkit::{Service, ServiceSpec};
+use skep_proto::{
+    skep::SpecChange,
+    swarmkit::{Service, ServiceSpec},
+};
 
 /// Create the next version with other content, and update the services that use it
 ///
@@ -60,8 +63,7 @@ impl Replace {
         new.labels.retain(|label, _| !label.starts_with(OWN_LABELS));
         if self.dry_run.is_asked() {
             session.output.line(format!("Would create {} {}", S::NOUN, new.name))?;
-            let line = |service: &Service| format!("Would replace the tasks of {}", service.name());
-            return services.iter().try_for_each(|service| session.output.line(line(service)));
+            return preview(&mut session, &services).await;
         }
         let created = payloads::create(&connection, &new).await;
         let id = created.map_err(Failure::call(format!("create {} {}", S::NOUN, new.name)))?;
@@ -87,6 +89,18 @@ impl Replace {
     }
 }
 
+/// Prints where the tasks would go. A forced update replaces them in the same way.
+async fn preview(session: &mut Session, services: &[Service]) -> Result<(), Failure> {
+    for service in services {
+        session.output.line(format!("Would update service {}", service.name()))?;
+        let mut spec = service.spec.clone().unwrap_or_default();
+        let task = spec.task.get_or_insert_default();
+        task.force_update = task.force_update.wrapping_add(1);
+        plan::show(session, Some(service), &spec, SpecChange::Update).await?;
+    }
+    Ok(())
+}
+
 /// The services to update. Warns of what the change does not reach.
 async fn users(session: &Session, old: &StoredPayload) -> Result<Vec<Service>, Failure> {
     let services = Service::list(&session.connection, Selection::default()).await;
@@ -99,7 +113,10 @@ async fn users(session: &Session, old: &StoredPayload) -> Result<Vec<Service>, F
         return Err(Failure::Invalid(why));
     }
     if services.iter().any(|service| skep_objects::labels::has(service, STACK_LABEL)) {
-        eprintln!("Warning: the next deployment of the stack undoes this; change its files too");
+        eprintln!(
+            "Warning: the next deployment of the stack undoes this, and replaces the tasks again; \
+             to avoid that, deploy the stack with the new content instead"
+        );
     }
     for job in services.extract_if(.., |service| is_job(service) && !is_scheduled(service)) {
         eprintln!("Warning: job {} keeps the old content", job.name());

@@ -12,8 +12,10 @@ use skep_objects::{
 use skep_proto::{
     prost_types::Timestamp,
     skep::{ServiceHealth, service_health::Level},
+    sticky::required_node,
     swarmkit::{Service, Task, TaskState, service_spec::Mode},
 };
+use skep_scheduler::data::{self, DataWait};
 use skep_store::{By, Tables};
 
 use crate::{rollouts, services::shortfall, workloads};
@@ -85,7 +87,7 @@ impl Subject<'_> {
         };
         let is_settled =
             self.age(self.service.meta.and_then(|meta| meta.updated_at)) > PLACEMENT_TIMEOUT;
-        if is_stuck_before(TaskState::Assigned, PLACEMENT_TIMEOUT) {
+        if is_stuck_before(TaskState::Assigned, PLACEMENT_TIMEOUT) && !self.waits_for_lock() {
             Some("tasks wait for a node")
         } else if self.alive.iter().any(|task| is_on_lost_node(self.tables, task)) {
             Some("tasks on lost nodes")
@@ -106,6 +108,7 @@ impl Subject<'_> {
         match UpdatePhase::of(self.service) {
             _ if is_idle && is_scheduled(self.service) => (Level::Idle, "scheduled"),
             _ if is_idle && is_job && completed_tasks >= desired_tasks => (Level::Idle, "complete"),
+            _ if self.waits_for_lock() => (Level::Changing, "volume locked"),
             _ if is_job => (Level::Changing, "job runs"),
             phase if phase.is_canary_step() => (Level::Changing, "canary update"),
             UpdatePhase::Updating => (Level::Changing, "updating"),
@@ -114,6 +117,15 @@ impl Subject<'_> {
             _ if running_tasks < desired_tasks => (Level::Changing, "starting"),
             _ => (Level::Running, "running"),
         }
+    }
+
+    /// A move or a backup stops the users of a volume on purpose.
+    fn waits_for_lock(&self) -> bool {
+        self.alive.iter().filter(|task| data::is_waiting(task)).any(|task| {
+            let checked = required_node(task)
+                .map(|node| data::check_locks(self.tables, self.service, task, node));
+            matches!(checked, Some(Err(DataWait::Locked { .. } | DataWait::InUse(_))))
+        })
     }
 
     fn age(&self, time: Option<Timestamp>) -> Duration {

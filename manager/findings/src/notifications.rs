@@ -21,6 +21,9 @@ use crate::{Facts, LISTED_MAX, findings, service_health, services};
 /// A failed change is news for this long.
 const FAILURE_SECONDS: i64 = 24 * 60 * 60;
 
+/// These are reported as problems.
+const URGENT_WARNINGS: [&str; 2] = ["job-failed", "volume-split"];
+
 /// Runs all checks. `None` without the stored objects.
 pub fn for_notifications(facts: &Facts<'_>) -> Option<Check> {
     let (tables, mut check) = (facts.tables?, Check::default());
@@ -29,7 +32,9 @@ pub fn for_notifications(facts: &Facts<'_>) -> Option<Check> {
         service.is_some_and(|own| service_health(tables, own, facts.now).level() != Level::Problem)
     };
     let mut counts = BTreeMap::<String, usize>::new();
-    for finding in findings(facts).into_iter().filter(|own| own.severity <= Severity::Warning) {
+    // Advice on a spec is printed when it is deployed.
+    let is_news = |own: &Finding| own.severity <= Severity::Warning && own.id != "service-spec";
+    for finding in findings(facts).into_iter().filter(is_news) {
         *counts.entry(finding.id.to_string()).or_default() += 1;
         if finding.id == services::ID && finding.objects.iter().all(is_starting) {
             check.expected.push(item(tables, finding));
@@ -61,7 +66,7 @@ fn item(tables: &Tables, finding: Finding) -> Item {
     Item {
         kind: finding.id.to_string(),
         object_ids: finding.objects.iter().map(machine).collect(),
-        is_problem: finding.is_problem() || finding.id == "job-failed",
+        is_problem: finding.is_problem() || URGENT_WARNINGS.contains(&&*finding.id),
         advice: format!("{} {commands}", finding.advice).trim().to_owned(),
         what: finding.what,
         happened_at: 0,

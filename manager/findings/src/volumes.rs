@@ -100,17 +100,12 @@ fn misplaced(tables: &Tables, volume: &LocalVolume) -> Option<Finding> {
             "volume-split",
             Severity::Warning,
             what,
-            "Its next task follows the pin. To keep it with this data:",
+            "Restart it to follow the pin, or pin this copy too to keep it with this data:",
         )
-        .commands([command([
-            "skep",
-            "volume",
-            "pin",
-            "--add",
-            "--node",
-            &volume.node_id,
-            name,
-        ])])
+        .commands([
+            command(["skep", "service", "update", "--force", user]),
+            command(["skep", "volume", "pin", "--add", "--node", &volume.node_id, name]),
+        ])
     })
 }
 

@@ -38,7 +38,7 @@ impl Key {
     pub fn new(kind: &str, object_id: &str) -> Key {
         // These kinds are stages of one incident.
         let topic = match kind {
-            "service-failures" => "service-replicas",
+            "service-failures" | "sticky-slots" => "service-replicas",
             "nodes-held" | "engine-stopped" | "manager-unreachable" | "daemon-down" => "node-down",
             other => other,
         };

@@ -65,6 +65,12 @@ impl Screen {
         self.partial = partial.to_vec();
     }
 
+    /// Whether more than a whole screen has scrolled by since the last [`take`](Self::take).
+    pub fn is_flooded(&self) -> bool {
+        let (_, rows) = self.terminal.size();
+        self.scrolled.0.len() > rows
+    }
+
     /// The screen, and the rows that have left it since the last call.
     pub fn take(&mut self) -> Value {
         let cursor = self.terminal.cursor();

@@ -21,6 +21,8 @@ use super::screen::{FEED_BYTES_MAX, Screen, Size};
 const COMMAND: [&str; 3] = ["sh", "-c", "command -v bash >/dev/null && exec bash || exec sh"];
 /// Output within this time is sent as one screen.
 const FRAME_INTERVAL: Duration = Duration::from_millis(20);
+/// The same for output that scrolls too fast to be read.
+const FLOOD_INTERVAL: Duration = Duration::from_millis(250);
 /// Keeps proxies from closing the stream, and finds a browser that has gone.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Longer than the 5 s for which an engine waits until the command has started.
@@ -112,7 +114,8 @@ impl Shell {
         let (mut sent_at, mut has_changed) = (Instant::now(), true);
         // `run` notices a page that has gone, so errors of `send` are ignored.
         loop {
-            let delay = if has_changed { FRAME_INTERVAL } else { KEEPALIVE_INTERVAL };
+            let interval = if screen.is_flooded() { FLOOD_INTERVAL } else { FRAME_INTERVAL };
+            let delay = if has_changed { interval } else { KEEPALIVE_INTERVAL };
             tokio::select! {
                 () = sleep_until(sent_at + delay) => {
                     let _ = page.send(if has_changed { screen.take() } else { json!({}) }).await;

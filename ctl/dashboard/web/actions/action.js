@@ -36,7 +36,7 @@ export const mayDeploy = (object) => may(object.stack ? 'deploy' : 'administer',
 
 /** Operators are not offered what needs a deployer. @param {Action[]} actions @param {boolean} isDeployer */
 export const offered = (actions, isDeployer) =>
-  actions.filter((action) => isDeployer || !['Update', 'Release', 'Remove'].includes(action.name));
+  actions.filter((action) => isDeployer || !['Update', 'Make sticky', 'Release', 'Remove'].includes(action.name));
 
 /**
  * How a command names an object: by its name if that is unmistakable, else by its ID.

@@ -24,7 +24,20 @@ export function serviceActions(service) {
       words: () => ['service', 'run', '--detach', name],
     });
   }
+  const isPinned = swarm.tables.volume
+    .get('all')
+    ?.some((volume) => volume.is_pinned && volume.services.includes(service.name));
+  const hasStickyLabel = 'skep.sticky' in service.labels;
+  if (service.mode === 'replicated' && service.has_local_data && !isPinned && !hasStickyLabel) {
+    actions.push({
+      name: 'Make sticky',
+      title: `Keep ${service.name} with its data`,
+      note: `Its tasks stay on their nodes, and wait if one is down.${service.stack ? " Also add the label skep.sticky=true to the stack's file." : ''}`,
+      words: () => ['service', 'update', '--detach', '--sticky=true', name],
+    });
+  }
   if (
+    (hasStickyLabel || !isPinned) &&
     tasksOfService(service.id).some(
       (task) => task.state < RUNNING && !task.node && task.message?.includes('has its data'),
     )
@@ -196,7 +209,7 @@ export function settingActions(service, task) {
         {
           name: 'env',
           label: 'Variables',
-          hint: 'NAME=VALUE on each line, without quotes',
+          hint: 'NAME=VALUE on each line, without quotes; values of several lines are not shown, and stay',
           type: 'lines',
           value: before,
           optional: true,

@@ -8,6 +8,15 @@ import { swarm } from '../swarm.js';
 import { byName } from '../table.js';
 import { called, flag, takesChanges } from './action.js';
 
+/** @param {string} name @param {string} node */
+const hasOtherCopy = (name, node) =>
+  swarm.tables.volume
+    .get('all')
+    ?.some(
+      (other) =>
+        other.name === name && other.node_id !== node && swarm.tables.node.get(other.node_id)?.state === 'ready',
+    );
+
 /** @param {Volume} volume @returns {Action[]} */
 export function volumeActions({ name, node, node_id: id, services, is_busy: isBusy, is_pinned: isPinned }) {
   if (!takesChanges('administer')) return [];
@@ -59,7 +68,7 @@ export function volumeActions({ name, node, node_id: id, services, is_busy: isBu
     actions.push({
       name: 'Remove',
       title: `Remove volume ${name} on ${node}`,
-      destroys: 'Its data is lost.',
+      destroys: `Its data is lost.${hasOtherCopy(name, id) ? '' : ' No other node that is up has this volume.'}`,
       words: () => ['volume', 'rm', on, name],
     });
   return actions;

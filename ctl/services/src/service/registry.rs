@@ -68,7 +68,7 @@ pub async fn resolve_images<'s>(
 ) {
     let tasks = Vec::from_iter(specs.into_iter().filter_map(|spec| spec.task.as_deref_mut()));
     let lookups =
-        look_up(tasks.iter().filter_map(|task| image_of(task)).collect(), requester).await;
+        look_up(tasks.iter().filter_map(|task| image_of(task)).collect(), requester, None).await;
     for task in tasks {
         let Some(Ok(pinned)) = image_of(task).and_then(|image| lookups.get(image)) else {
             continue;
@@ -91,8 +91,15 @@ pub struct NewImage {
 
 impl NewImage {
     /// Looks up the image.
-    pub async fn look_up(name: &str, requester: &Requester) -> NewImage {
-        NewImage { name: name.to_owned(), lookups: look_up([name].into(), requester).await }
+    pub async fn look_up(
+        name: &str,
+        requester: &Requester,
+        current: Option<&ContainerSpec>,
+    ) -> NewImage {
+        NewImage {
+            name: name.to_owned(),
+            lookups: look_up([name].into(), requester, current).await,
+        }
     }
 
     /// Pins the image in `spec`, which is the edited copy of `current`. Returns a warning if the

@@ -12,7 +12,7 @@ use skep_ctl_operations::{
 use skep_input::InvalidValue;
 use skep_proto::{
     skep::SpecChange,
-    swarmkit::{Service, ServiceSpec, service_spec::Mode},
+    swarmkit::{ContainerSpec, Service, ServiceSpec, service_spec::Mode},
 };
 
 use super::{
@@ -106,7 +106,10 @@ impl Update {
             return RollBack { to: None, wait, dry_run, service }.run(session).await;
         }
         let image = match (&self.image, self.registry.requester(&connection).await?) {
-            (Some(name), Some(requester)) => Some(NewImage::look_up(name, &requester).await),
+            (Some(name), Some(requester)) => {
+                let current = self.login_source(&connection).await?;
+                Some(NewImage::look_up(name, &requester, current.as_ref()).await)
+            }
             _ => None,
         };
         // An update is edited again after a version conflict.
@@ -135,6 +138,19 @@ impl Update {
         self.wait.wait(&connection, &service, Operation::Update).await?;
         crate::certificate::report::of_service(&connection, &service, &self.wait).await;
         Ok(())
+    }
+
+    /// A browser has no `docker login`, so the dashboard uses the login of the service.
+    async fn login_source(
+        &self,
+        connection: &Connection,
+    ) -> Result<Option<ContainerSpec>, Failure> {
+        if !skep_ctl_base::console::is_captured() {
+            return Ok(None);
+        }
+        let service: Service = resolve(connection, &self.service).await?;
+        let mut task = service.spec.and_then(|spec| spec.task).unwrap_or_default();
+        Ok(Some(container_of(&mut task)?.clone()))
     }
 
     async fn edit(&self, connection: &Connection, spec: &mut ServiceSpec) -> Result<(), Failure> {

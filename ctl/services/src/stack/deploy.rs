@@ -95,6 +95,9 @@ impl Deploy {
             images::add_credentials(&mut objects)?;
         }
         images::resolve(&session.connection, &stack, self.resolve_image, &mut objects).await?;
+        if self.with_registry_auth && skep_ctl_base::console::is_captured() {
+            images::check_login(&mut objects)?;
+        }
         let source = Some(Source::File(file(objects)));
         let request =
             DeploymentRequest { stack, source, prune: self.prune, progress_deadline: None };

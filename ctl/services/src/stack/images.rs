@@ -92,6 +92,22 @@ pub fn add_credentials(objects: &mut Objects) -> Result<(), Failure> {
     Ok(())
 }
 
+/// A login that was typed into the dashboard has not passed `docker login`, and would replace the
+/// services' working one. So it must have given the digest of an image.
+pub fn check_login(objects: &mut Objects) -> Result<(), Failure> {
+    let containers =
+        objects.services.iter_mut().filter_map(|own| container(own.spec.task.as_deref_mut()?));
+    let with_login = Vec::from_iter(containers.filter(|own| own.pull_options.is_some()));
+    let why = if with_login.is_empty() {
+        "no image is from the registry of this login; write it as in the image's name"
+    } else if is_resolving_by_default() && !with_login.iter().any(|own| own.image.contains('@')) {
+        "the registry has not confirmed this login; correct it, or leave it out"
+    } else {
+        return Ok(());
+    };
+    Err(Failure::Invalid(why.into()))
+}
+
 fn image_of_file(spec: &ServiceSpec) -> Option<&str> {
     spec.annotations.as_ref()?.labels.get(IMAGE_LABEL).map(String::as_str)
 }

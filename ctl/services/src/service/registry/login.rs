@@ -15,7 +15,7 @@ use base64::{
 };
 use serde_json::{Value, json};
 use skep_ctl_base::{errors::Failure, input};
-use skep_proto::swarmkit::container_spec::PullOptions;
+use skep_proto::swarmkit::{ContainerSpec, container_spec::PullOptions};
 use skep_shapes::image::{DOCKER_HUB_LOGIN, ImageReference};
 use tokio::task::JoinError;
 use zeroize::Zeroizing;
@@ -80,6 +80,15 @@ impl Credentials {
         let config = serde_json::from_str(if text.trim().is_empty() { "{}" } else { &text })
             .map_err(|_| Failure::Invalid(format!("{}: invalid JSON", path.display())))?;
         Ok(Credentials { path, config, cache: Mutex::default() })
+    }
+
+    /// Uses the login that a service has for the registry of its image.
+    pub fn prefer_that_of(&mut self, container: &ContainerSpec) {
+        let auth = container.pull_options.as_ref().map(|options| options.registry_auth.clone());
+        if let Some(auth) = auth.filter(|auth| !auth.is_empty()) {
+            let cache = self.cache.get_mut().unwrap_or_else(PoisonError::into_inner);
+            cache.insert(registry(&container.image).to_owned(), Ok(Some(auth.into())));
+        }
     }
 
     /// Returns the credentials for the registry of this image, in the format that engines expect;

@@ -9,7 +9,10 @@ use futures::{StreamExt as _, stream};
 use skep_ctl_base::{
     connect::Connection, console::is_captured, errors::Failure, remote::restricted_user,
 };
-use skep_proto::{roles::Permission, swarmkit::Platform};
+use skep_proto::{
+    roles::Permission,
+    swarmkit::{ContainerSpec, Platform},
+};
 use skep_registry::{Distribution, Registry, RegistryError};
 use skep_shapes::image::ImageReference;
 
@@ -61,15 +64,23 @@ impl Requester {
 }
 
 /// Looks up each image. Invalid references are left out: the manager rejects them with its own
-/// error.
-pub async fn look_up(images: BTreeSet<&str>, requester: &Requester) -> BTreeMap<String, Lookup> {
+/// error. The login of `current` comes before that of `docker login`.
+pub async fn look_up(
+    images: BTreeSet<&str>,
+    requester: &Requester,
+    current: Option<&ContainerSpec>,
+) -> BTreeMap<String, Lookup> {
     let mut by_registry: BTreeMap<&str, Vec<(&str, ImageReference)>> = BTreeMap::new();
     for name in images {
         let Some(image) = ImageReference::parse(name) else { continue };
         by_registry.entry(image.registry()).or_default().push((name, image));
     }
     // Public images need no `config.json`.
-    let saved = Credentials::read().ok().map(Arc::new);
+    let mut saved = Credentials::read().ok();
+    if let Some((saved, current)) = saved.as_mut().zip(current) {
+        saved.prefer_that_of(current);
+    }
+    let saved = saved.map(Arc::new);
     let lookups = by_registry.values().map(|images| in_registry(images, saved.clone(), requester));
     let lookups = Vec::from_iter(lookups);
     stream::iter(lookups).buffer_unordered(REGISTRIES_MAX).flat_map(stream::iter).collect().await

@@ -34,7 +34,12 @@ volumes: {data: {}}
 /** @param {Page} page @param {string} text */
 const state = (page, text) => page.locator('.heading .status', { hasText: text }).waitFor();
 
-/** Types a line into a new shell, and waits for a text. @param {Page} page @param {string} line @param {string | RegExp} text */
+/**
+ * Types a line into a new shell, and waits for a text.
+ * @param {Page} page
+ * @param {string} line
+ * @param {string | RegExp} text
+ */
 async function inShell(page, line, text) {
   await page.getByRole('button', { name: 'Terminal' }).click();
   await page.locator('.screen', { hasText: '#' }).waitFor();
@@ -95,6 +100,7 @@ async function deployAndRepair(page) {
   await state(page, 'running, 2/2');
   await confirm(await review(page, /^Edit variables/, { Variables: 'RELEASE=2' }));
   await visit(page, '/');
+  await page.getByText('waiting for promotion').waitFor();
   await confirm(await review(page, /^Promote/));
   await visit(page, '/services/shop_web');
   await state(page, 'running, 2/2');

@@ -9,7 +9,10 @@ import { path } from './route.js';
 import { may } from './session.js';
 import { find, swarm } from './swarm.js';
 
-/** One without `href` and `action` is a command for a machine's shell. @typedef {{name: string, href?: string, action?: Action}} Remedy */
+/**
+ * One without `href` and `action` is a command for a machine's shell.
+ * @typedef {{name: string, href?: string, action?: Action}} Remedy
+ */
 
 /** @type {Record<string, string>} */
 const SERVICE_ACTIONS = { rollback: 'Roll back', promote: 'Promote', abort: 'Abort', update: 'Restart' };

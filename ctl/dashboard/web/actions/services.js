@@ -32,7 +32,9 @@ export function serviceActions(service) {
     actions.push({
       name: 'Make sticky',
       title: `Keep ${service.name} with its data`,
-      note: `Its tasks stay on their nodes, and wait if one is down.${service.stack ? " Also add the label skep.sticky=true to the stack's file." : ''}`,
+      note:
+        'Its tasks stay on their nodes, and wait if one is down.' +
+        (service.stack && " Also add the label skep.sticky=true to the stack's file."),
       words: () => ['service', 'update', '--detach', '--sticky=true', name],
     });
   }
@@ -124,7 +126,9 @@ export const canaryActions = (kind, name, shown) => [
   {
     name: 'Abort',
     title: `Abort the canaries of ${shown}`,
-    note: `They return to the stable settings at once.${kind === 'stack' ? ' The rest of their deployment is undone too.' : ''}`,
+    note:
+      'They return to the stable settings at once.' +
+      (kind === 'stack' ? ' The rest of their deployment is undone too.' : ''),
     words: () => [kind, 'abort', '--detach', name],
   },
 ];

@@ -5,8 +5,8 @@
 //!                          report: machine, connections, raft, certificate
 //! ```
 //!
-//! `skep-findings` decides, as pure functions of the reports and the stored objects. Nothing here needs
-//! a quorum.
+//! `skep-findings` decides, as pure functions of the reports and the stored objects. Nothing here
+//! needs a quorum.
 
 mod checker;
 mod collect;

@@ -51,6 +51,9 @@ export function replicas(service) {
   return isJob(service) ? `${done}/${wanted} done` : `${running}/${wanted}`;
 }
 
+/** Whether its tasks are being moved. @param {SwarmNode} node */
+export const isDraining = (node) => node.availability === 'pause' && 'skep.drain' in node.labels;
+
 /** @param {SwarmNode} node */
 export function nodeHealth(node) {
   const offline = node.manager?.reachability === 'unreachable';
@@ -58,6 +61,7 @@ export function nodeHealth(node) {
   if (node.held) return { level: 'warn', text: 'silent' };
   if (node.state !== 'ready') return { level: 'busy', text: node.state };
   if (offline) return { level: 'bad', text: 'unreachable for the leader' };
+  if (isDraining(node)) return { level: 'off', text: 'draining' };
   if (node.availability === 'drain') return { level: 'off', text: 'drained' };
   if (node.availability === 'pause') return { level: 'off', text: 'paused' };
   return { level: 'ok', text: 'ready' };

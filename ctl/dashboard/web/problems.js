@@ -6,11 +6,12 @@
 /** @import {Remedy} from './remedies.js' */
 /** @import {Finding, Service} from './types.js' */
 
+import { nodeActions } from './actions/nodes.js';
 import { serviceActions } from './actions/services.js';
-import { serviceHealth } from './health.js';
+import { serviceHealth, takesTasks } from './health.js';
 import { remedy } from './remedies.js';
 import { path } from './route.js';
-import { computed, grouped } from './swarm.js';
+import { computed, grouped, swarm } from './swarm.js';
 import { RUNNING, capitalized } from './words.js';
 
 /**
@@ -55,7 +56,16 @@ function target({ kind, objects }, tables) {
 
 /** These findings have no command, because the choice is the operator's. @param {Finding} finding @param {Service} service */
 function dataRemedies({ kind, advice: text }, service) {
-  if (kind === 'sticky-slots') return [...button(service, 'Release'), { name: 'Volumes', href: path('volumes') }];
+  if (kind === 'sticky-slots') {
+    const nodes = [...swarm.tables.node.values()];
+    const inactive = nodes.filter((node) => node.state === 'ready' && !takesTasks(node)).slice(0, 2);
+    const activations = inactive.flatMap(nodeActions).filter(({ name }) => name === 'Activate');
+    return [
+      ...activations.map((action) => ({ name: action.title, action: { ...action, name: action.title } })),
+      { name: 'Volumes', href: path('volumes') },
+      ...(nodes.some(takesTasks) ? button(service, 'Release') : []),
+    ];
+  }
   return text.includes('skep.sticky=true') ? button(service, 'Make sticky') : [];
 }
 
@@ -173,7 +183,7 @@ function backups(tables) {
   const lacksSchedule = tables.backup.get('all')?.some(({ every }) => every === 0);
   const lacksJob = tables.volume.get('all')?.some((volume) => volume.services.length && volume.last_backup === null);
   if (!lacksSchedule && !lacksJob) return [];
-  const title = lacksJob ? 'A volume in use has no backup job' : 'A manager writes no backups';
+  const title = lacksSchedule ? 'A manager writes no backups' : 'A volume in use has no backup job';
   return [{ key: 'backups', level: 'hint', title, detail: 'See what is not backed up.', href: path('backups') }];
 }
 

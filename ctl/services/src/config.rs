@@ -16,6 +16,7 @@ pub enum Command {
     Ls(stored::List),
     /// Show details of configs
     Inspect(stored::Inspection),
+    #[command(after_help = "Example:\n  skep config replace site nginx.conf")]
     Replace(Replace),
     /// Remove configs
     #[command(alias = "remove")]

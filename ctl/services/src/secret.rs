@@ -16,6 +16,7 @@ pub enum Command {
     Ls(stored::List),
     /// Show details of secrets, without their data
     Inspect(stored::Inspection),
+    #[command(after_help = "Example:\n  skep secret replace db-password password.txt")]
     Replace(Replace),
     /// Remove secrets
     #[command(alias = "remove")]

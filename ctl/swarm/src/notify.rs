@@ -41,7 +41,7 @@ pub enum Command {
   skep notify add phone https://ntfy.example.org/swarm
   skep notify add --type heartbeat alive https://status.example.org/api/push/TOKEN")]
 pub struct Add {
-    /// What the receiver expects [default: by the host of the URL, or json]
+    /// Format of the messages [default: by the host of the URL, or json]
     #[arg(long = "type", alias = "format", value_name = "TYPE", ignore_case = true)]
     kind: Option<Kind>,
     /// Beginning of each title, to tell swarms apart

@@ -54,7 +54,7 @@ fn dry_runs_say_what_would_happen_and_change_nothing() {
     for [command, expected] in [
         [
             "node update --label-rm disk self",
-            "db.1 would have to leave manager-1.\nWarning: db.1 stops",
+            "db.1 would have to leave manager-1.\nWarning: db.1 is sticky: it stops",
         ],
         ["node demote self", "proxy.1 would have to leave"],
         ["node promote worker-1", "No task"],

@@ -32,8 +32,10 @@ pub fn for_notifications(facts: &Facts<'_>) -> Option<Check> {
         service.is_some_and(|own| service_health(tables, own, facts.now).level() != Level::Problem)
     };
     let mut counts = BTreeMap::<String, usize>::new();
-    // Advice on a spec is printed when it is deployed.
-    let is_news = |own: &Finding| own.severity <= Severity::Warning && own.id != "service-spec";
+    // Advice on a spec is printed when it is deployed, and a single manager is a choice.
+    let is_advice =
+        |id: &str| id == "service-spec" || id == "quorum-margin" && facts.managers.len() == 1;
+    let is_news = |own: &Finding| own.severity <= Severity::Warning && !is_advice(&own.id);
     for finding in findings(facts).into_iter().filter(is_news) {
         *counts.entry(finding.id.to_string()).or_default() += 1;
         if finding.id == services::ID && finding.objects.iter().all(is_starting) {

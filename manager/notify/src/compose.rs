@@ -1,6 +1,6 @@
 //! Decides when a receiver gets a message, and what is in it. Pure.
 //!
-//! A change is due after a delay, which hides a flicker. Its message also has all changes that are
+//! A change is due after a delay, which hides a flicker. Its message also has changes that are
 //! not due yet but confirmed, which groups a storm.
 
 use std::{
@@ -37,11 +37,15 @@ pub fn compose(
     history: &History,
     name_of: impl Fn(&str) -> String,
 ) -> Option<Composed> {
-    let began = news(receiver, history);
+    let mut began = news(receiver, history);
     let is_due = |item: &Item| {
         let delay = if item.is_problem { PROBLEM_DELAY } else { WARNING_DELAY };
         keys(item).into_iter().any(|key| history.present_for(key, item.is_problem) >= delay)
     };
+    // Warnings come early only with a new problem, of which they may be a consequence.
+    if !began.iter().any(|item| item.is_problem) {
+        began.retain(is_due);
+    }
     if !began.iter().any(is_due) && !is_end_due(receiver, history) {
         return None;
     }

@@ -3,7 +3,7 @@
 /** @import {SwarmNode} from '../types.js' */
 /** @import {Action} from './action.js' */
 
-import { quorum } from '../health.js';
+import { isDraining, quorum, takesTasks } from '../health.js';
 import { swarm } from '../swarm.js';
 import { called, editable, flag, pairChanges, takesChanges } from './action.js';
 
@@ -39,11 +39,12 @@ export function nodeActions(node) {
       words: () => ['node', 'activate', name],
     });
   }
-  if (node.availability !== 'drain') {
+  if (node.availability !== 'drain' && !isDraining(node)) {
     actions.push({
       name: 'Drain',
       title: `Drain ${node.name}`,
-      note: 'Its tasks stop there, and start on other nodes if they can.',
+      note: 'Its tasks move to other nodes, as the update settings of their services allow.',
+      destroys: hasOthers(node) ? '' : 'No other node takes tasks. The drain cannot finish, and nothing new starts.',
       fields: [{ name: 'volumes', label: 'Move their volumes too', type: 'checkbox', value: '' }],
       words: ({ volumes }) => ['node', 'drain', '--detach', ...flag('move-volumes', volumes), name],
     });
@@ -75,6 +76,9 @@ export function nodeActions(node) {
   }
   return actions;
 }
+
+/** @param {SwarmNode} node */
+const hasOthers = (node) => [...swarm.tables.node.values()].some((other) => other !== node && takesTasks(other));
 
 /** Whether a majority is left without it. @param {SwarmNode} node */
 function mayDemote(node) {

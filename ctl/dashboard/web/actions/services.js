@@ -86,17 +86,22 @@ export function serviceActions(service) {
       name,
     ],
   });
-  actions.push({
-    name: 'Restart',
-    title: `Restart ${service.name}`,
-    note: 'All its tasks are replaced in a rolling update.',
-    words: () => ['service', 'update', '--detach', '--force', name],
-  });
+  const words = () => ['service', 'update', '--detach', '--force', name];
+  if (isOneOffJob(service)) {
+    actions.push({ name: 'Run again', title: `Run ${service.name} again`, words });
+  } else if (!isScheduled(service) && service.replicas !== 0) {
+    actions.push({
+      name: 'Restart',
+      title: `Restart ${service.name}`,
+      note: 'All its tasks are replaced in a rolling update.',
+      words,
+    });
+  }
   if (service.has_previous) {
     actions.push({
       name: 'Roll back',
       title: `Roll ${service.name} back`,
-      note: 'It gets the settings from before its last update.',
+      note: `It gets the settings from before its last update. ${effect(service)}`,
       words: () => ['service', 'rollback', '--detach', name],
     });
   }
@@ -128,7 +133,7 @@ export const canaryActions = (kind, name, shown) => [
     title: `Abort the canaries of ${shown}`,
     note:
       'They return to the stable settings at once.' +
-      (kind === 'stack' ? ' The rest of their deployment is undone too.' : ''),
+      (kind === 'stack' ? ' If a deployment has started them, all of it is undone.' : ''),
     words: () => [kind, 'abort', '--detach', name],
   },
 ];
@@ -237,5 +242,13 @@ export function settingActions(service, task) {
 }
 
 /** @param {Service} service */
-const updateNote = (service) =>
-  `Its tasks are replaced in a rolling update.${service.stack ? ' The next deployment of the stack undoes the change.' : ''}`;
+const isOneOffJob = (service) => service.mode.endsWith('job') && !isScheduled(service);
+
+/** What new settings do to its tasks. @param {Service} service */
+function effect(service) {
+  if (isScheduled(service)) return 'This applies from its next run.';
+  return isOneOffJob(service) ? 'The job runs again.' : 'Its tasks are replaced in a rolling update.';
+}
+
+/** @param {Service} service */
+const updateNote = (service) => effect(service) + (service.stack && ' The next deployment of the stack undoes this.');

@@ -24,7 +24,11 @@ function schedule({ every }) {
 const MANAGER_COLUMNS = [
   { name: 'Manager', rank: 1, cell: ({ name }) => name },
   { name: 'Schedule', rank: 1, cell: schedule },
-  { name: 'Newest backup', rank: 1, cell: ({ newest }) => when(newest) },
+  {
+    name: 'Newest backup',
+    rank: 1,
+    cell: ({ every, newest }) => when(newest) || (every ? status('warn', 'none in its folder') : ''),
+  },
   { name: 'Size', rank: 2, cell: ({ size }) => (size ? bytes(size) : '') },
 ];
 

@@ -5,7 +5,7 @@
 import { serviceActions, serviceCalled } from '../actions/services.js';
 import { actionButton } from '../dialog.js';
 import { h } from '../dom.js';
-import { isCurrent, isScheduled, replicas, serviceHealth } from '../health.js';
+import { failuresByService, isCurrent, isScheduled, replicas, serviceHealth } from '../health.js';
 import { facts, heading, imageName, labelList, linkTo, nothing, section, shares, status, when } from '../parts.js';
 import { path } from '../route.js';
 import { may } from '../session.js';
@@ -87,6 +87,7 @@ export function servicePage(given) {
     count(current.length, tasks.length, 'tasks'),
     table('Tasks', taskColumns(id), tasks, 'It has no tasks.'),
   );
+  const failure = failuresByService().get(id)?.last;
   const named = (/** @type {'secret' | 'config'} */ kind) =>
     service[/** @type {'secrets'} */ (`${kind}s`)].map((one) => swarm.tables[kind].get(one)?.name ?? one).join(', ');
   return [
@@ -97,6 +98,7 @@ export function servicePage(given) {
       terminalButton(current),
       ...serviceActions(service).map((action) => actionButton(action)),
     ),
+    health.level === 'bad' && failure && h('p.lead', null, 'A task failed ', when(failure.at), `: ${failure.error}`),
     versions(service, health),
     (health.level === 'bad' ||
       isScheduled(service) ||

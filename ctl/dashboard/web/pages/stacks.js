@@ -10,7 +10,7 @@ import { serviceHealth } from '../health.js';
 import { now } from '../live.js';
 import { filterField, heading, matcher, nothing, section, status } from '../parts.js';
 import { chosen, path } from '../route.js';
-import { computed, grouped } from '../swarm.js';
+import { computed, grouped, swarm } from '../swarm.js';
 import { byName, count, table } from '../table.js';
 import { MINUTE, number, plural } from '../words.js';
 import { SERVICE_COLUMNS } from './services.js';
@@ -36,6 +36,7 @@ const isUnfinished = (/** @type {Deployment} */ { state }) => state === 'queued'
 function stateOf({ services, deployments }) {
   const running = deployments.find(isUnfinished);
   if (running) return status('busy', `deploying ${running.converged}/${running.services}`);
+  if (!swarm.tables.health.size) return status('off', 'not checked');
   const levels = services.map((service) => serviceHealth(service).level);
   if (levels.includes('bad')) return status('bad', 'in trouble');
   if (levels.includes('busy')) return status('busy', 'changing');

@@ -94,7 +94,8 @@ async fn objects_end_on_their_own_warnings_escalate_and_failures_have_no_end() {
         [
             "Problem: node-down a b",
             "Resolved: only for a: node-down a b",
-            "Warning: node-disk c\nResolved: node-down a b",
+            "Resolved: node-down a b",
+            "Warning: node-disk c",
             "Problem: node-disk c",
             "Problem: deployment-failed new",
             "Resolved: node-disk c",

@@ -4535,7 +4535,7 @@ pub struct ServiceHealth {
     /// A few fixed words, such as "keeps failing".
     #[prost(string, tag = "3")]
     pub summary: ::prost::alloc::string::String,
-    /// As in ListServiceStatuses.
+    /// As in ListServiceStatuses, but the desired tasks of a job are those that must complete.
     #[prost(uint64, tag = "4")]
     pub running_tasks: u64,
     #[prost(uint64, tag = "5")]

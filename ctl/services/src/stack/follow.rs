@@ -123,8 +123,9 @@ pub async fn follow(
             continue;
         }
         display.show(&progress(&last), None, Instant::now());
-        if awaits_promotion(&session.connection, &last).await {
+        if let Some(news) = held_canaries(&session.connection, &last).await {
             display.end();
+            news.iter().for_each(|line| eprintln!("{line}"));
             let stack = one_line(stack);
             eprintln!(
                 "Deployment {number} holds: 'skep stack promote {stack}' continues it, and 'skep stack abort {stack}' goes back."
@@ -158,22 +159,28 @@ pub async fn follow(
 }
 
 /// Whether canaries wait for the operator, and all other services have converged or wait for them.
-async fn awaits_promotion(connection: &Connection, deployment: &Deployment) -> bool {
+/// If so, returns the status lines that its progress does not have yet.
+async fn held_canaries(connection: &Connection, deployment: &Deployment) -> Option<Vec<String>> {
     let underway = || {
         let services = deployment.progress.iter();
         services.filter(|service| !service.has_converged && !service.summary.is_empty())
     };
     if !underway().all(|service| service.summary.starts_with(STEP_MESSAGE)) {
-        return false;
+        return None;
     }
+    let mut news = Vec::new();
     // The progress of a deployment lags behind a promotion, so this checks the services.
     for canary in underway() {
-        let service = resolve::<Service>(connection, &canary.name).await;
-        if !service.is_ok_and(|service| UpdatePhase::of(&service) == UpdatePhase::AwaitsPromotion) {
-            return false;
+        let service = resolve::<Service>(connection, &canary.name).await.ok()?;
+        if UpdatePhase::of(&service) != UpdatePhase::AwaitsPromotion {
+            return None;
+        }
+        let message = service.update_status?.message;
+        if !canary.summary.contains(&message) {
+            news.push(one_line(&format!("{}: {message}", canary.name)));
         }
     }
-    underway().next().is_some()
+    underway().next().map(|_| news)
 }
 
 /// Reports how a deployment has ended.

@@ -9,7 +9,9 @@ use skep_testkit::{
     skepd_process::{Skepd, SkepdOptions},
     wait,
 };
-use tokio::task::block_in_place;
+use tokio::{sync::SemaphorePermit, task::block_in_place};
+
+use crate::docker::support::Load;
 
 /// Timeout for what an engine does in the background: joining, and starting tasks.
 pub const ENGINE_LIMIT: Duration = Duration::from_secs(60);
@@ -18,6 +20,7 @@ pub struct Machine {
     pub skepd: Skepd,
     // Dropped after the manager, which runs in its namespace.
     engines: DockerHosts,
+    _room: SemaphorePermit<'static>,
 }
 
 impl Machine {
@@ -27,12 +30,13 @@ impl Machine {
         if docker_hosts::skipped() || skipped(missing("clients of Docker's API", programs)) {
             return None;
         }
+        let room = Load::Waits.enter().await;
         let engines = block_in_place(|| DockerHosts::start(1)).unwrap();
         let mut options = paired(&engines.hosts()[0]);
         // The clients choose the listen address.
         options.default_addresses = true;
         let skepd = Skepd::start(options).await.unwrap();
-        Some(Machine { skepd, engines })
+        Some(Machine { skepd, engines, _room: room })
     }
 
     pub fn engine(&self) -> &DockerHost {

@@ -17,5 +17,5 @@ mod rotation;
 mod services;
 mod stack;
 mod stock;
-mod support;
+pub mod support;
 mod takeover;

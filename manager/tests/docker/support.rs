@@ -56,7 +56,7 @@ static ROOM: Semaphore = Semaphore::const_new(Load::Alone as usize);
 
 impl Load {
     /// Waits until there is room for the test.
-    async fn enter(self) -> SemaphorePermit<'static> {
+    pub async fn enter(self) -> SemaphorePermit<'static> {
         ROOM.acquire_many(self as u32).await.expect("it is never closed")
     }
 }

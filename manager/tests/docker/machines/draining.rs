@@ -4,7 +4,7 @@
 use std::{
     sync::atomic::{AtomicBool, Ordering},
     thread,
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use skep_testkit::command::CommandError;
@@ -22,8 +22,8 @@ const UPDATES: usize = 10;
 /// shorter interval.
 const POLL_INTERVAL: &str = "refreshseconds=5";
 
-/// Longer than the poll interval. The rest is for a busy machine.
-const DRAIN_DELAY: &str = "--label-add=skep.drain-delay=8s";
+/// Longer than two poll intervals, because an engine that stalls delays Traefik's poll.
+const DRAIN_DELAY: &str = "--label-add=skep.drain-delay=12s";
 
 /// Pause between two requests.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
@@ -103,7 +103,9 @@ fn stop_tasks_under_load(
             let (mut sent, mut failed) = (0, Vec::new());
             while !is_over.load(Ordering::Relaxed) {
                 sent += 1;
-                failed.extend(shop::request(manager.host().addr()).err());
+                let error = shop::request(manager.host().addr()).err();
+                let now = || UNIX_EPOCH.elapsed().unwrap();
+                failed.extend(error.map(|error| format!("at {:?}: {error}", now())));
                 thread::sleep(REQUEST_INTERVAL);
             }
             (sent, failed)
@@ -164,6 +166,12 @@ async fn no_request_fails_in_ten_updates_a_drain_and_a_scale_down() {
         failed.len(),
         stock_failed.len()
     );
-    assert_eq!(failed, [""; 0]);
+    let run = |command: &str| manager.skep(&command.split(' ').collect::<Vec<_>>()).unwrap();
+    assert!(
+        failed.is_empty(),
+        "{failed:?}\n{}\n{}",
+        run("service logs shop_proxy"),
+        run("events --since=10m --until=0s")
+    );
     assert!(sent > 20 * UPDATES && !stock_failed.is_empty(), "the load does not show failures");
 }

@@ -26,6 +26,8 @@ pub struct Reporter {
 struct Inner {
     statuses: Mutex<Statuses>,
     news: Notify,
+    /// Volumes that were unmounted. A manager asks again if their report is lost.
+    unpublished: Mutex<BTreeSet<String>>,
 }
 
 #[derive(Debug, Default)]
@@ -45,6 +47,17 @@ impl Reporter {
         statuses.unsent.insert(task);
         drop(statuses);
         self.inner.news.notify_one();
+    }
+
+    /// Reports that a cluster volume is no longer mounted.
+    pub fn volume_unpublished(&self, id: &str) {
+        self.inner.unpublished.lock().insert(id.to_owned());
+        self.inner.news.notify_one();
+    }
+
+    /// Takes the reports about volumes.
+    pub(crate) fn take_unpublished(&self) -> BTreeSet<String> {
+        std::mem::take(&mut self.inner.unpublished.lock())
     }
 
     /// The task was removed from this node.
@@ -69,12 +82,12 @@ impl Reporter {
         self.inner.news.notify_one();
     }
 
-    /// Waits for unsent statuses and takes them. If sending fails, call
+    /// Waits for unsent reports, and takes those about tasks. If sending fails, call
     /// [`Reporter::mark_all_unsent`].
     pub(crate) async fn next(&self) -> Vec<TaskStatusUpdate> {
         loop {
             let updates = self.take();
-            if !updates.is_empty() {
+            if !updates.is_empty() || !self.inner.unpublished.lock().is_empty() {
                 return updates;
             }
             self.inner.news.notified().await;

@@ -8,9 +8,10 @@ use skep_proto::{
     ids::TaskId,
     swarmkit::{
         Assignment, AssignmentsMessage, AssignmentsRequest, EncryptionKey, HeartbeatRequest, Node,
-        NodeDescription, SessionMessage, SessionRequest, UpdateTaskStatusRequest, assignment::Item,
-        assignment_change::AssignmentAction, assignments_message,
-        dispatcher_client::DispatcherClient,
+        NodeDescription, SessionMessage, SessionRequest, UpdateTaskStatusRequest,
+        UpdateVolumeStatusRequest, assignment::Item, assignment_change::AssignmentAction,
+        assignments_message, dispatcher_client::DispatcherClient,
+        update_volume_status_request::VolumeStatusUpdate,
     },
 };
 use tokio::time::{sleep, timeout};
@@ -266,6 +267,11 @@ async fn send_reports(
             UpdateTaskStatusRequest { session_id: session_id.to_owned(), updates: updates.clone() };
         limited("UpdateTaskStatus", client.update_task_status(request)).await?;
         context.executor.acknowledged(&updates);
+        for id in context.reporter.take_unpublished() {
+            let updates = vec![VolumeStatusUpdate { id, unpublished: true }];
+            let request = UpdateVolumeStatusRequest { session_id: session_id.to_owned(), updates };
+            limited("UpdateVolumeStatus", client.update_volume_status(request)).await?;
+        }
     }
 }
 

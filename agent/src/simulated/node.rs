@@ -58,6 +58,8 @@ pub struct SimulatedNode {
 struct State {
     tasks: BTreeMap<TaskId, SimulatedTask>,
     held: Held,
+    /// The plugins' IDs of the mounted cluster volumes.
+    volumes: BTreeSet<String>,
     reporter: Option<Reporter>,
 }
 
@@ -98,6 +100,11 @@ impl SimulatedNode {
         self.state.lock().held.iter().cloned().collect()
     }
 
+    /// The plugins' IDs of the cluster volumes that are mounted.
+    pub fn volumes(&self) -> BTreeSet<String> {
+        self.state.lock().volumes.clone()
+    }
+
     /// Ends all tasks without a report, like a crash of the machine. Tasks that managers still
     /// consider running fail when they are assigned again.
     pub fn crash(&self) {
@@ -106,6 +113,7 @@ impl SimulatedNode {
             self.config.witness.lost(self, &task.info);
         }
         state.held.clear();
+        state.volumes.clear();
     }
 
     /// A task's timer has expired.
@@ -160,7 +168,7 @@ impl SimulatedNode {
     }
 
     fn advance(&self, state: &mut State, id: TaskId, now: Instant) {
-        let State { tasks, held, reporter } = state;
+        let State { tasks, held, reporter, .. } = state;
         let Some(task) = tasks.get_mut(&id) else { return };
         let advanced = task.advance(held, now, self.config.clock.now());
         if let Some(due) = advanced.due {
@@ -206,6 +214,14 @@ impl Executor for SimulatedNode {
         }
         // Secrets and configs first, wherever they are in the message, because tasks need them.
         for change in changes {
+            if let Some(Assignment { item: Some(Item::Volume(volume)) }) = &change.assignment {
+                if change.action() == AssignmentAction::Update {
+                    state.volumes.insert(volume.volume_id.clone());
+                } else {
+                    state.volumes.remove(&volume.volume_id);
+                    reporter.volume_unpublished(&volume.id);
+                }
+            }
             if let Some(id) = dependency_of(change) {
                 match change.action() {
                     AssignmentAction::Update => state.held.insert(id.to_owned()),

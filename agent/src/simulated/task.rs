@@ -174,7 +174,9 @@ impl SimulatedTask {
         {
             ran.until = Some(now);
         }
-        let missing = || self.needs.iter().find(|id| !held.contains(id.as_str()));
+        // A secret of a driver has the task in its ID.
+        let has = |id: &str| held.contains(id) || held.contains(&format!("{id}.{}", self.info.id));
+        let missing = || self.needs.iter().find(|id| !has(id));
         let failure = match work {
             _ if self.plan.fail == Some(work) => Some((0, "its script says that it fails".into())),
             Work::Prepare => {

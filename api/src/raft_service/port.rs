@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::{FutureExt as _, future::BoxFuture};
 use skep_proto::raftpb;
 use skep_raft::{Joined, Membership, MembershipError, NodeHandle, RaftId, StepError};
+use tonic::Status;
 
 /// The raft node.
 pub trait RaftPort: Send + Sync + 'static {
@@ -12,6 +13,16 @@ pub trait RaftPort: Send + Sync + 'static {
     fn group(&self) -> (RaftId, Arc<Membership>);
     /// Passes a valid message to the node. Must not block.
     fn step(&self, message: raftpb::Message) -> Result<(), StepError>;
+    /// Refuses a manager that could not read the log. Called before [`join`](Self::join).
+    fn check_joiner<'a>(
+        &'a self,
+        node_id: &'a str,
+        addr: &'a str,
+    ) -> BoxFuture<'a, Result<(), Status>> {
+        let _ = (node_id, addr);
+        async { Ok(()) }.boxed()
+    }
+
     /// See [`NodeHandle::join`].
     fn join(
         &self,

@@ -29,7 +29,7 @@ pub enum Command {
   skep secret create db-password password.txt
   printf hunter2 | skep secret create --label tier=db db-password -")]
 pub struct Create {
-    /// Secret driver; not supported by Skep managers
+    /// Plugin that provides the value for each task, in place of a file
     #[arg(short, long, value_name = "NAME")]
     driver: Option<String>,
     /// Add a label

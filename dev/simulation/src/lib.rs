@@ -73,7 +73,7 @@ impl Simulation {
             Scenario::Rollouts => rollouts::run(self, plan.rng("rollouts"))?,
             // It ends amid its faults. The other histories check what follows those.
             Scenario::Users => return users::run(self, plan.rng("users")),
-            Scenario::Faults | Scenario::Autoscaling | Scenario::Volumes => {
+            Scenario::Faults | Scenario::Autoscaling | Scenario::Volumes | Scenario::Plugins => {
                 self.run_with_faults(plan)?
             }
         }

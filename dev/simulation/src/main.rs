@@ -76,6 +76,22 @@ struct Options {
     /// Simulate moves of a volume, whatever the seed
     #[arg(long, conflicts_with = "users")]
     volumes: bool,
+    /// Simulate cluster volumes and a secret driver, whatever the seed
+    #[arg(long, conflicts_with_all = ["users", "volumes"])]
+    plugins: bool,
+}
+
+impl Options {
+    /// The given options that change the history of a seed.
+    fn plan_flags(&self) -> impl Iterator<Item = &'static str> {
+        let flags = [
+            (self.reference_size, "--reference-size"),
+            (self.users, "--users"),
+            (self.volumes, "--volumes"),
+            (self.plugins, "--plugins"),
+        ];
+        flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag))
+    }
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -106,6 +122,8 @@ fn run_seed(seed: u64, options: &Options) -> anyhow::Result<bool> {
         Plan::with_users
     } else if options.volumes {
         Plan::with_volumes
+    } else if options.plugins {
+        Plan::with_plugins
     } else {
         Plan::new
     };
@@ -183,9 +201,7 @@ impl Outcome {
         command.args(["--quiet", "--seed", &seed.to_string()]).stdin(Stdio::null());
         // In a group of its own, Ctrl-C lets it finish.
         command.arg("--folder").arg(folder).process_group(0);
-        command.args(options.reference_size.then_some("--reference-size"));
-        command.args(options.users.then_some("--users"));
-        command.args(options.volumes.then_some("--volumes"));
+        command.args(options.plan_flags());
         let output = command.output().context("cannot start a process for a seed")?;
         Ok(Outcome::parse(&String::from_utf8_lossy(&output.stdout)).unwrap_or_else(|| {
             let error = String::from_utf8_lossy(&output.stderr);
@@ -263,12 +279,8 @@ fn check(
         outcomes[0].violation.as_deref()
     };
     if let Some(failure) = failure {
-        let size = if options.reference_size { " --reference-size" } else { "" };
-        let users = if options.users { " --users" } else { "" };
-        let volumes = if options.volumes { " --volumes" } else { "" };
-        println!(
-            "seed {seed}: {failure}\n    replay: cargo sim --seed {seed}{size}{users}{volumes}"
-        );
+        let flags: String = options.plan_flags().flat_map(|flag| [" ", flag]).collect();
+        println!("seed {seed}: {failure}\n    replay: cargo sim --seed {seed}{flags}");
     }
     let mut totals = totals.lock();
     totals.seeds += 1;

@@ -16,6 +16,9 @@ const USERS_EVERY: u64 = 5;
 /// And the multiples of this among the rest have volumes.
 const VOLUMES_EVERY: u64 = 7;
 
+/// And the multiples of this among the rest have cluster volumes.
+const PLUGINS_EVERY: u64 = 11;
+
 /// What a history is about.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Scenario {
@@ -29,6 +32,8 @@ pub(crate) enum Scenario {
     Users,
     /// A pinned volume moves between workers, amid updates, drains and faults.
     Volumes,
+    /// Services compete for cluster volumes, whose plugin is slow and fails.
+    Plugins,
 }
 
 /// The size of a swarm, and the operations and faults of one history. Each seed has a random subset
@@ -69,6 +74,8 @@ impl Plan {
             Plan::with_users(seed)
         } else if seed.is_multiple_of(VOLUMES_EVERY) {
             Plan::with_volumes(seed)
+        } else if seed.is_multiple_of(PLUGINS_EVERY) {
+            Plan::with_plugins(seed)
         } else {
             plan.rollouts()
         }
@@ -115,6 +122,15 @@ impl Plan {
             operation_interval: Duration::from_secs(2),
             ..plan
         }
+    }
+
+    /// A history with cluster volumes and a secret driver, whatever the seed.
+    pub fn with_plugins(seed: u64) -> Plan {
+        use Operation::*;
+        let mut plan = Plan::with_volumes(seed);
+        plan.operations.retain(|one| !matches!(one, UseVolume));
+        plan.operations.extend([UseClusterVolume; 4].into_iter().chain([Update, Drain]));
+        Plan { scenario: Scenario::Plugins, operation_interval: Duration::from_secs(1), ..plan }
     }
 
     fn with_faults(seed: u64) -> Plan {

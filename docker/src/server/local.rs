@@ -16,29 +16,17 @@ use super::{Context, engine::Engine, error::ApiError, reply::Json, socket_binds}
 pub const NO_ENGINE: &str = "this is the control plane of a swarm: containers and images belong to the Docker Engine of a \
     node. Ask that one, as in docker -H ssh://NODE, or start skepd with --engine unix:///var/run/docker.sock";
 
-const NO_CLUSTER_VOLUMES: &str =
-    "cluster volumes are not supported; use a local volume, or a volume plugin";
-
 async fn pass(
     context: &Context,
     engine: &Engine,
     mut request: Request,
 ) -> Result<Response, ApiError> {
-    let is_about_volumes = request.uri().path().starts_with("/volumes/");
     if request.uri().path() == "/containers/create"
         && let Some(socket) = (context.container_socket)()
     {
         request = socket_binds::redirect(request, &socket).await?;
     }
-    let response = engine.pass(request).await?;
-    // The engine says that it is no manager.
-    if is_about_volumes
-        && response.status() == StatusCode::SERVICE_UNAVAILABLE
-        && context.swarm().await.is_ok()
-    {
-        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, NO_CLUSTER_VOLUMES));
-    }
-    Ok(response)
+    engine.pass(request).await
 }
 
 /// Passes the request to the paired engine, or answers as an empty engine would.
@@ -54,7 +42,7 @@ pub async fn answer(
     let empty = |value: Value| Ok(Json(value).into_response());
     match path.as_slice() {
         ["containers" | "images", "json"] | ["plugins"] if is_read => empty(json!([])),
-        ["volumes"] if is_read => empty(json!({ "Volumes": [], "Warnings": null })),
+
         ["system", "df"] if is_read => empty(json!({
             "LayersSize": 0, "Images": [], "Containers": [], "Volumes": [], "BuildCache": [],
         })),

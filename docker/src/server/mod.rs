@@ -46,6 +46,7 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 mod version;
+mod volumes;
 
 use std::{convert::Infallible, path::Path, sync::Arc};
 
@@ -154,6 +155,7 @@ impl Server {
             .merge(services::routes())
             .merge(swarm::routes())
             .merge(tasks::routes())
+            .merge(volumes::routes())
             .method_not_allowed_fallback(containers::fallback)
             .fallback(containers::fallback)
             .with_state(Arc::clone(&context));

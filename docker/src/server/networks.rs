@@ -51,7 +51,7 @@ pub fn routes() -> Router<Arc<Context>> {
 
 /// The swarm, for lookups. Local work includes such lookups, so with an engine they do not wait for
 /// a quorum.
-async fn lookup(context: &Context) -> Result<Swarm, ApiError> {
+pub(super) async fn lookup(context: &Context) -> Result<Swarm, ApiError> {
     let swarm = context.swarm().await?;
     Ok(match context.engine {
         Some(_) => context.backend.control_or_stale().await.0,

@@ -6,6 +6,7 @@ use skep_input::{
     InvalidValue,
     quantities::{cpus_text, memory_bytes, memory_text, nano_cpus},
 };
+use skep_objects::plugins;
 use skep_proto::skep::StackPolicy;
 use skep_resources::ReadError;
 use skep_store::{Kind, Tables};
@@ -73,6 +74,8 @@ pub enum Exception {
     Image(String),
     /// A registry on a loopback or link-local address, which managers then ask for deployers.
     Registry(String),
+    /// A secret driver, without the default tag.
+    SecretDriver(String),
     Feature(Feature),
     /// The most replicas of a service.
     Replicas(u64),
@@ -159,6 +162,7 @@ impl FromStr for Exception {
                 Ok(Exception::Registry(value.to_ascii_lowercase()))
             }
             "registry" => Err(InvalidValue::new("write registry=localhost:5000")),
+            "secret-driver" => Ok(Exception::SecretDriver(plugins::short(value).to_owned())),
             "replicas" => value
                 .parse()
                 .map(Exception::Replicas)
@@ -172,7 +176,7 @@ impl FromStr for Exception {
 
 fn expected() -> InvalidValue {
     InvalidValue::new(format!(
-        "write KIND=VALUE with bind, network, secret, config, volume, port, host, capability, image, registry, replicas, cpus or memory, or one of {}",
+        "write KIND=VALUE with bind, network, secret, config, volume, port, host, capability, image, registry, secret-driver, replicas, cpus or memory, or one of {}",
         FEATURES.map(|(_, name)| name).join(", ")
     ))
 }
@@ -219,6 +223,7 @@ impl fmt::Display for Exception {
             Exception::Capability(name) => write!(f, "capability={name}"),
             Exception::Image(name) => write!(f, "image={name}"),
             Exception::Registry(name) => write!(f, "registry={name}"),
+            Exception::SecretDriver(name) => write!(f, "secret-driver={name}"),
             Exception::Feature(feature) => f.write_str(
                 FEATURES.iter().find(|(own, _)| own == feature).map_or("", |(_, name)| name),
             ),

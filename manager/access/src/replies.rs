@@ -78,7 +78,10 @@ changed! {
     skep::DeploymentPlan: |reply, scope| deployment_plan(reply, scope);
     skep::ExplainResponse: |reply, scope| explanation(reply, scope);
     skep::PlanResponse: |reply, scope| placements(reply.placement.iter_mut(), reply.notes.iter_mut(), scope);
-    skep::ListLocalVolumesResponse: |reply, scope| retain(&mut reply.volumes, scope);
+    skep::ListLocalVolumesResponse: |reply, scope| {
+        retain(&mut reply.cluster_volumes, scope);
+        retain(&mut reply.volumes, scope)
+    };
     skep::VolumeOperations: |reply, scope| retain(&mut reply.operations, scope);
     skep::ListCertificatesResponse: |reply, scope| certificates(reply, scope);
     skep::ListMovesResponse: |reply, scope| moves(reply, scope);

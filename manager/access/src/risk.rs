@@ -44,6 +44,9 @@ impl Exception {
             Exception::Bind { path, is_read_only } => is_root_path(Path::new(path), *is_read_only),
             Exception::Shared(Kind::Network, name) => name == "host",
             Exception::Capability(name) => ROOT_CAPABILITIES.contains(&name.as_str()),
+            Exception::SecretDriver(_) => {
+                return Some(format!("with {self}, deployers can ask for all that the driver has"));
+            }
             Exception::Cpus(_) | Exception::Memory(_) => {
                 return Some(format!(
                     "with {self}, each task of the stack needs a limit within that"

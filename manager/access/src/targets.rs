@@ -79,6 +79,7 @@ targets! {
     skep::PinVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id).flag(request.dry_run, "dry run");
     skep::UnpinVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id).flag(request.dry_run, "dry run");
     skep::RemoveLocalVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id).flag(request.dry_run, "dry run");
+    skep::DetachVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id).flag(request.forget, "forget");
     skep::SnapshotVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id);
     skep::ExportVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id);
     skep::UploadVolumeRequest: |request, tables| volume(tables, &request.name, &request.node_id);

@@ -3,10 +3,20 @@
 use skep_objects::containers::service;
 use skep_proto::{
     roles::Permission::View,
-    skep::{LocalVolume, VolumeOperation},
+    skep::{ClusterVolume, LocalVolume, VolumeOperation},
 };
 
 use crate::{Scope, redact::Visible, scope::stack_of};
+
+impl Visible for ClusterVolume {
+    fn show(&mut self, scope: &Scope<'_>) -> bool {
+        if scope.may(View, None) {
+            return true;
+        }
+        self.service_names.retain(|name| sees(scope, name));
+        !self.service_names.is_empty()
+    }
+}
 
 impl Visible for LocalVolume {
     fn show(&mut self, scope: &Scope<'_>) -> bool {

@@ -50,8 +50,8 @@ pub enum BlockReason {
     },
     /// The network driver is not supported.
     #[error(
-        "network {network}: the driver {driver} is not one that these managers give addresses for; use overlay, or one \
-         that nodes set up by themselves (bridge, host, macvlan, ipvlan)"
+        "network {network}: the driver {driver} is not supported; use overlay, bridge, host, \
+         macvlan or ipvlan, or for a plugin with local scope 'docker network create --scope swarm'"
     )]
     UnknownDriver {
         /// The network's name.

@@ -48,7 +48,7 @@ pub fn check_network(tables: &Tables, network: &Network) -> Result<(), BlockReas
             }),
             None => Ok(()),
         },
-        Err(BlockReason::UnknownDriver { .. }) => Ok(()),
+
         Err(BlockReason::Addresses { source, .. })
             if matches!(*source, IpamError::DefaultPoolsExhausted { .. }) =>
         {

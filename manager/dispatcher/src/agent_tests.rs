@@ -117,6 +117,7 @@ impl Swarm {
             result.unwrap();
         }
         let dispatcher = DispatcherService::new(DispatcherConfig {
+            plugins: Default::default(),
             store: store.clone(),
             group: Arc::new(TestGroup::of(&["manager1"])),
             node_id: "manager1".parse().unwrap(),

@@ -4,10 +4,11 @@
 //! A node gets everything once and changes afterwards, numbered so that it notices a gap. It has a
 //! task from its assignment until it is deleted, the secrets and configs of its tasks while one
 //! that has not ended uses them, and a volume while it is published there. A task's own reports are
-//! not sent back.
+//! not sent back. A task is held until its volumes are attached and its secret drivers have
+//! answered.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
@@ -18,15 +19,17 @@ use skep_proto::{
     swarmkit::{
         Assignment, AssignmentChange, AssignmentsMessage, Task, TaskState, Volume,
         VolumeAssignment, assignment::Item, assignment_change::AssignmentAction,
-        assignments_message::Type, volume_publish_status,
+        assignments_message::Type,
     },
 };
+use skep_secret_drivers::DriverSecrets;
 use skep_store::{By, Tables};
 
 use super::{
     assignment_queue::{Dirty, TaskChange},
     dependencies::{self, Dependencies},
     docker_socket,
+    volumes::{self, Order},
 };
 
 /// Changes in one incremental message: enough for a burst, and processed quickly. The rest follows
@@ -44,8 +47,11 @@ pub(super) struct AssignmentSet {
     number: u64,
     /// The node's tasks, with the version that was sent.
     tasks: HashMap<TaskId, u64>,
-    /// The node's volumes.
-    volumes: HashSet<VolumeId>,
+    /// The node's volumes, as they were sent.
+    volumes: BTreeMap<VolumeId, (Order, VolumeAssignment)>,
+    /// The tasks that are held for a volume.
+    held: BTreeSet<TaskId>,
+    driver_secrets: DriverSecrets,
     dependencies: Dependencies,
 }
 
@@ -56,9 +62,16 @@ impl AssignmentSet {
             node,
             number: 0,
             tasks: HashMap::new(),
-            volumes: HashSet::new(),
+            volumes: BTreeMap::new(),
+            held: BTreeSet::new(),
+            driver_secrets: DriverSecrets::default(),
             dependencies: Dependencies::default(),
         }
+    }
+
+    /// Takes the values of secrets with a driver from here.
+    pub fn with(self, driver_secrets: DriverSecrets) -> AssignmentSet {
+        AssignmentSet { driver_secrets, ..self }
     }
 
     /// For a stream that has already sent this many messages.
@@ -98,13 +111,15 @@ impl AssignmentSet {
                 tables.find::<Task>(By::Node(self.node)).filter_map(|t| t.id.parse().ok());
             dirty.tasks.extend(known.chain(present).map(|task| (task, TaskChange::Changed)));
             let volumes = tables.all::<Volume>().filter_map(|v| v.id.parse().ok());
-            dirty.volumes.extend(self.volumes.iter().copied().chain(volumes));
+            dirty.volumes.extend(self.volumes.keys().copied().chain(volumes));
         }
         let mut changes = Changes::default();
         while changes.has_room()
             && let Some(volume) = dirty.volumes.pop_first()
         {
             self.volume(tables, volume, &mut changes);
+            let held = std::mem::take(&mut self.held);
+            dirty.tasks.extend(held.into_iter().map(|task| (task, TaskChange::Changed)));
         }
         while changes.has_room()
             && let Some((task, task_change)) = dirty.tasks.pop_first()
@@ -143,6 +158,16 @@ impl AssignmentSet {
         if sent.is_none() && !ended && defers(id, task) {
             return true;
         }
+        if sent.is_none() && volumes::is_awaited_by(tables, task) {
+            self.held.insert(id);
+            return false;
+        }
+        match self.driver_secrets.of_task(tables, task) {
+            Some(secrets) => changes.need(self.dependencies.take_of_drivers(id.into(), secrets)),
+            // The node has the task from an earlier session, and would remove it if it were missing.
+            None if sent.is_none() && state(task) > TaskState::Assigned as i32 => {}
+            None => return false,
+        }
         if ended {
             changes.released.push(id.into());
         } else if sent.is_none() {
@@ -158,21 +183,21 @@ impl AssignmentSet {
 
     fn volume(&mut self, tables: &Tables, id: VolumeId, changes: &mut Changes) {
         let volume = tables.get::<Volume>(&id);
-        let assignment = volume.and_then(|volume| published(volume, &self.node));
-        match (assignment, self.volumes.contains(&id)) {
-            (Some(assignment), false) => {
-                let wanted = volume.map(|v| dependencies::of_volume(v)).unwrap_or_default();
-                changes.need(self.dependencies.take(tables, id.into(), wanted));
-                self.volumes.insert(id);
-                changes.need(vec![Item::Volume(assignment)]);
+        let ordered = volume.and_then(|one| Some((volumes::order(tables, one, &self.node)?, one)));
+        let Some((order, volume)) = ordered else {
+            // It was removed by force.
+            if let Some((Order::Mount, assignment)) = self.volumes.remove(&id) {
+                changes.forget(vec![Item::Volume(assignment)]);
             }
-            (None, true) => {
-                self.volumes.remove(&id);
-                let gone = VolumeAssignment { id: id.to_string(), ..Default::default() };
-                changes.forget(vec![Item::Volume(gone)]);
-                changes.released.push(id.into());
-            }
-            _ => {}
+            return changes.released.push(id.into());
+        };
+        changes.need(self.dependencies.take(tables, id.into(), dependencies::of_volume(volume)));
+        let assignment = volumes::assignment(volume, &self.node);
+        match (order, self.volumes.insert(id, (order, assignment.clone()))) {
+            (Order::Mount, Some((Order::Mount, sent))) if sent == assignment => {}
+            (Order::Mount, _) => changes.need(vec![Item::Volume(assignment)]),
+            // Also after a removal: it may have been published again between two messages.
+            (Order::Unmount, _) => changes.forget(vec![Item::Volume(assignment)]),
         }
     }
 
@@ -261,23 +286,4 @@ impl Changes {
 
 fn change(item: Item, action: AssignmentAction) -> AssignmentChange {
     AssignmentChange { assignment: Some(Assignment { item: Some(item) }), action: action.into() }
-}
-
-/// The volume's assignment, while it is published on the node.
-fn published(volume: &Volume, node: &NodeId) -> Option<VolumeAssignment> {
-    let on_node = volume.publish_status.iter().find(|status| status.node_id == node.as_str())?;
-    if on_node.state() != volume_publish_status::State::Published {
-        return None;
-    }
-    let spec = volume.spec.clone().unwrap_or_default();
-    let info = volume.volume_info.clone().unwrap_or_default();
-    Some(VolumeAssignment {
-        id: volume.id.clone(),
-        volume_id: info.volume_id,
-        driver: spec.driver,
-        volume_context: info.volume_context,
-        publish_context: on_node.publish_context.clone(),
-        access_mode: spec.access_mode,
-        secrets: spec.secrets,
-    })
 }

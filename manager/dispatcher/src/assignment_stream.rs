@@ -7,8 +7,9 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
-use skep_proto::swarmkit::{AssignmentsMessage, TasksMessage};
-use skep_store::View;
+use skep_objects::task::is_on_worker;
+use skep_proto::swarmkit::{AssignmentsMessage, Task, TasksMessage};
+use skep_store::{By, View};
 use tokio::{
     sync::watch,
     time::{Instant, sleep_until, timeout_at},
@@ -22,7 +23,8 @@ use super::{
     leadership::Leadership,
     session_stream::Messages,
     sessions::{Session, Signal},
-    timing::{DEFERRED_RECHECK_INTERVAL, STORM_WAIT_TIMEOUT},
+    timing::{DEFERRED_RECHECK_INTERVAL, DRIVER_SECRETS_TIMEOUT, STORM_WAIT_TIMEOUT},
+    volumes,
 };
 
 /// The stream's state.
@@ -76,6 +78,7 @@ impl AssignmentStream {
         {
             self.wait_until(end.min(latest)).await?;
         }
+        self.wait_for_driver_secrets().await?;
         self.wait_for_slot().await?;
         // An agent stops every task that is missing from its first set: never serve it from a store
         // that is behind.
@@ -84,6 +87,23 @@ impl AssignmentStream {
         // The view may include later changes already; their versions show it.
         self.queue.take();
         Ok((self.leadership.store.view(), Dirty::default()))
+    }
+
+    /// A complete set replaces the node's secrets, so it should have those of the starting tasks.
+    async fn wait_for_driver_secrets(&mut self) -> Result<(), Status> {
+        let latest = self.leadership.now() + DRIVER_SECRETS_TIMEOUT;
+        while self.request_driver_secrets() > 0 && self.leadership.now() < latest {
+            self.wait_until(self.leadership.now() + DEFERRED_RECHECK_INTERVAL).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the number of tasks that have to wait.
+    fn request_driver_secrets(&self) -> usize {
+        let view = self.leadership.store.view();
+        let tasks = view.find::<Task>(By::Node(self.session.node));
+        let due = tasks.filter(|task| is_on_worker(task) && !volumes::is_awaited_by(&view, task));
+        due.filter(|task| self.leadership.driver_secrets.of_task(&view, task).is_none()).count()
     }
 
     async fn wait_for_slot(&mut self) -> Result<(), Status> {
@@ -178,7 +198,8 @@ pub(super) fn assignments(
     session: Arc<Session>,
     earlier: u64,
 ) -> Messages<AssignmentsMessage> {
-    let set = AssignmentSet::new(session.node).after(earlier);
+    let set =
+        AssignmentSet::new(session.node).after(earlier).with(leadership.driver_secrets.clone());
     let sent = (set, DeferredTasks::new(session.clone()), leadership.metrics.clone());
     messages(
         AssignmentStream::new(leadership, session),

@@ -23,6 +23,8 @@ pub struct Dependencies {
     used: HashMap<Dependency, Use>,
     /// The dependencies of each user; users without any are left out.
     users: HashMap<Id, Vec<Dependency>>,
+    /// The IDs of the secrets that drivers have made for each task.
+    of_drivers: HashMap<Id, Vec<String>>,
 }
 
 #[derive(Debug)]
@@ -33,8 +35,7 @@ struct Use {
 
 impl Dependencies {
     /// Adds the references of a task or volume, and returns what the node does not have yet.
-    /// Missing objects, and secrets whose data a driver has, are left out; the node reports the
-    /// error.
+    /// Missing objects are left out; the node reports the error. So are secrets with a driver.
     pub fn take(&mut self, tables: &Tables, user: Id, wanted: Vec<Dependency>) -> Vec<Item> {
         if wanted.is_empty() || self.users.contains_key(&user) {
             return Vec::new();
@@ -54,9 +55,20 @@ impl Dependencies {
         items
     }
 
+    /// Returns the secrets that drivers have made for a task, unless the node has them.
+    pub fn take_of_drivers(&mut self, task: Id, secrets: Vec<Secret>) -> Vec<Item> {
+        if secrets.is_empty() || self.of_drivers.contains_key(&task) {
+            return Vec::new();
+        }
+        self.of_drivers.insert(task, secrets.iter().map(|secret| secret.id.clone()).collect());
+        secrets.into_iter().map(Item::Secret).collect()
+    }
+
     /// Drops the references of a task or volume, and returns what the node can delete, as ids only.
     pub fn release(&mut self, user: Id) -> Vec<Item> {
-        let mut items = Vec::new();
+        let own = self.of_drivers.remove(&user).into_iter().flatten();
+        let mut items =
+            Vec::from_iter(own.map(|id| Item::Secret(Secret { id, ..Default::default() })));
         for dependency in self.users.remove(&user).unwrap_or_default() {
             let Some(held) = self.used.get_mut(&dependency) else { continue };
             held.users -= 1;
@@ -80,11 +92,6 @@ impl Dependency {
                     return None;
                 };
                 if secret.spec.as_ref().is_none_or(|spec| spec.driver.is_some()) {
-                    tracing::warn!(
-                        secret = %id,
-                        "a task needs a secret whose data a driver holds, and secret drivers are not supported: it \
-                         goes without"
-                    );
                     return None;
                 }
                 Some(Item::Secret(Secret::clone(secret)))

@@ -1,11 +1,11 @@
 //! Distributes changes of the store to the sessions. One watcher serves all, so an event costs only
 //! the sessions that it concerns.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use futures::FutureExt;
 use skep_objects::{node::runs_tasks, task::state};
-use skep_proto::swarmkit::{Node, Task, TaskState, Volume};
+use skep_proto::swarmkit::{Node, Task, TaskState};
 use skep_store::{Action, Event, Kind, Selector};
 
 use super::{assignment_queue::TaskChange, leadership::Leadership};
@@ -66,13 +66,12 @@ pub(super) fn dispatch_event(leadership: &Leadership, event: &Event) {
             }
         }
         Event::Volume(change) => {
-            let of = |volume: &Option<Arc<Volume>>| {
-                volume.as_ref().map(|v| v.publish_status.clone()).unwrap_or_default()
-            };
-            for status in of(&change.old).into_iter().chain(of(&change.new)) {
-                if let Ok(node) = status.node_id.parse() {
-                    leadership.sessions.volume_changed(&node, change.id.into());
-                }
+            let [old, new] = [&change.old, &change.new].map(|volume| {
+                let statuses = volume.iter().flat_map(|volume| &volume.publish_status);
+                BTreeSet::from_iter(statuses.map(|status| (&status.node_id, status.state)))
+            });
+            for node in old.symmetric_difference(&new).filter_map(|(node, _)| node.parse().ok()) {
+                leadership.sessions.volume_changed(&node, change.id.into());
             }
         }
         _ => {}

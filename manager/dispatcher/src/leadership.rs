@@ -21,6 +21,7 @@ use skep_proto::{
     swarmkit::{Node, NodeDescription, node_status::State},
 };
 use skep_raft_group::RaftGroup;
+use skep_secret_drivers::DriverSecrets;
 use skep_store::{Store, Tables};
 use tokio::{
     sync::{Notify, mpsc, oneshot, watch},
@@ -55,6 +56,7 @@ pub(super) struct Leadership {
     pub own_node: String,
     pub clock: Clock,
     pub sessions: Sessions,
+    pub driver_secrets: DriverSecrets,
     pub liveness: Mutex<Liveness>,
     pub reports: Mutex<Reports>,
     /// Notified when `reports` gets an entry.
@@ -90,6 +92,7 @@ impl Leadership {
             own_node: config.node_id.to_string(),
             clock: config.clock.clone(),
             sessions: Sessions::default(),
+            driver_secrets: DriverSecrets::default(),
             liveness: Mutex::new(initial_liveness(&view)),
             reports: Mutex::default(),
             reported: Notify::new(),
@@ -398,6 +401,7 @@ mod tests {
     #[test]
     fn the_session_that_is_open_is_the_one_that_is_watched() {
         let config = DispatcherConfig {
+            plugins: Default::default(),
             store: Store::system(),
             group: Arc::new(TestGroup::of(&["manager1"])),
             node_id: "manager1".parse().unwrap(),

@@ -49,6 +49,7 @@ mod storm;
 #[cfg(test)]
 mod tests;
 mod timing;
+mod volumes;
 
 use std::sync::{
     Arc,
@@ -68,7 +69,10 @@ use tonic::Status;
 
 pub use self::metrics::DispatcherMetrics;
 pub use self::service::calling_node;
-use self::{leadership::Leadership, node_writes::NodeWrite, timing::LEADER_START_TIMEOUT};
+use self::{
+    assignment_queue::TaskChange, leadership::Leadership, node_writes::NodeWrite,
+    timing::LEADER_START_TIMEOUT,
+};
 
 /// The dispatcher's configuration.
 #[derive(Clone)]
@@ -81,6 +85,8 @@ pub struct DispatcherConfig {
     pub node_id: NodeId,
     /// The wall clock. Unlike the monotonic clock, it shows that the machine was suspended.
     pub clock: Clock,
+    /// The secret drivers.
+    pub plugins: skep_plugins::Plugins,
     /// Decides session ids and the jitter of periods.
     pub seed: u64,
     /// The metrics.
@@ -177,6 +183,9 @@ pub fn run(dispatcher: DispatcherService) -> impl Future<Output = ()> {
 
 async fn run_loops(serving: Serving, queue: mpsc::Receiver<NodeWrite>) {
     let leadership = &*serving.leadership;
+    let plugins = &serving.dispatcher.inner.config.plugins;
+    let on_secrets =
+        |node, task| leadership.sessions.task_changed(&node, task, TaskChange::Changed);
     tokio::join!(
         node_writes::run(leadership, queue),
         report_writes::run(leadership),
@@ -187,6 +196,7 @@ async fn run_loops(serving: Serving, queue: mpsc::Receiver<NodeWrite>) {
         liveness_loop::end_unconfirmed(leadership),
         engine_probe::run(leadership),
         forwarders::run(leadership),
+        leadership.driver_secrets.run(&leadership.store, plugins, on_secrets),
     );
 }
 

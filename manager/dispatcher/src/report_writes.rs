@@ -9,20 +9,21 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use skep_proto::{
-    ids::{NodeId, TaskId, VolumeId},
+    ids::TaskId,
     prost_types::Timestamp,
-    swarmkit::{Task, TaskState, TaskStatus, Volume},
+    swarmkit::{Task, TaskState, TaskStatus},
 };
 use skep_store::{Refusal, StoreError, Tx, UpdateError};
 use tokio::time::{Instant, sleep_until};
 
 use super::{
     leadership::Leadership,
-    status_reports::{Batch, with_status, without_node},
+    status_reports::{Batch, with_status},
     timing::{
         REPORT_RETRY_DELAY, REPORT_WRITE_MAX, REPORT_WRITES_IN_FLIGHT_MAX, STATUS_WRITE_INTERVAL,
         TRANSIENT_STATUS_DELAY,
     },
+    volumes,
 };
 
 /// Writes reports.
@@ -104,8 +105,14 @@ async fn write(leadership: &Leadership, batch: Batch) {
         .await;
     let let_go = leadership
         .store
-        .batch_of_any_size(&released, |tx, (volume, node)| write_volume(tx, *volume, *node))
+        .batch_of_any_size(&released, |tx, (volume, node)| {
+            volumes::write_report(tx, *volume, *node)
+        })
         .await;
+    // A node whose volume the operator has detached gets no event, and must drop its secrets.
+    for (volume, node) in &released {
+        leadership.sessions.volume_changed(node, *volume);
+    }
     for started in written.iter().filter_map(|result| result.as_ref().ok()).flatten() {
         leadership.metrics.started(started.delay);
     }
@@ -133,7 +140,7 @@ async fn write(leadership: &Leadership, batch: Batch) {
 
 /// Whether the write may succeed later.
 fn is_refused(
-    result: &Result<(), UpdateError<StoreError>>,
+    result: &Result<(), UpdateError<impl std::error::Error>>,
     kind: &str,
     id: &dyn std::fmt::Display,
 ) -> bool {
@@ -182,12 +189,4 @@ fn between(from: &Timestamp, to: &Timestamp) -> Duration {
     let nanos = |t: &Timestamp| i128::from(t.seconds) * 1_000_000_000 + i128::from(t.nanos);
     let nanos = u64::try_from((nanos(to) - nanos(from)).max(0)).unwrap_or(u64::MAX);
     Duration::from_nanos(nanos)
-}
-
-fn write_volume(tx: &mut Tx, id: VolumeId, node: NodeId) -> Result<(), StoreError> {
-    let Some(volume) = tx.get::<Volume>(&id).map(Arc::clone) else { return Ok(()) };
-    match without_node(&volume, &node) {
-        Some(volume) => tx.update(volume).map(drop),
-        None => Ok(()),
-    }
 }

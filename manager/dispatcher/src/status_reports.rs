@@ -6,7 +6,7 @@ use skep_objects::task::is_new_status;
 use skep_proto::{
     ids::{NodeId, TaskId, VolumeId},
     prost_types::Timestamp,
-    swarmkit::{Task, TaskState, TaskStatus, Volume, volume_publish_status::State},
+    swarmkit::{Task, TaskState, TaskStatus},
 };
 
 /// Maximum length of a stored status text. An engine's error takes a line or two. Longer texts are
@@ -138,20 +138,8 @@ pub fn with_status(task: &Task, reported: &TaskStatus, by: &str, at: Timestamp) 
     Some(Task { status: Some(status), ..task.clone() })
 }
 
-/// The volume without this node; `None` if the node did not have it.
-pub fn without_node(volume: &Volume, node: &NodeId) -> Option<Volume> {
-    let mut volume = volume.clone();
-    let held = volume
-        .publish_status
-        .iter_mut()
-        .find(|p| p.node_id == node.as_str() && p.state() != State::PendingUnpublish)?;
-    held.state = State::PendingUnpublish.into();
-    Some(volume)
-}
-
 #[cfg(test)]
 mod tests {
-    use skep_proto::swarmkit::VolumePublishStatus;
 
     use super::*;
 
@@ -251,21 +239,5 @@ mod tests {
         assert!(cut.len() <= STATUS_TEXT_BYTES_MAX && cut.len() > STATUS_TEXT_BYTES_MAX - 2);
         assert!(cut.chars().all(|c| c == 'ü'));
         assert_eq!(bounded(status(TaskState::Failed, "short")), status(TaskState::Failed, "short"));
-    }
-
-    #[test]
-    fn a_node_releases_its_volume() {
-        let on = |node: &str, state: State| VolumePublishStatus {
-            node_id: node.into(),
-            state: state.into(),
-            ..Default::default()
-        };
-        let publish_status = vec![on("a", State::Published), on("b", State::PendingNodeUnpublish)];
-        let volume = Volume { publish_status, ..Default::default() };
-        let after = without_node(&volume, &"b".parse().unwrap()).unwrap();
-        assert_eq!(after.publish_status[0].state(), State::Published);
-        assert_eq!(after.publish_status[1].state(), State::PendingUnpublish);
-        assert_eq!(without_node(&after, &"b".parse().unwrap()), None, "once");
-        assert_eq!(without_node(&volume, &"c".parse().unwrap()), None);
     }
 }

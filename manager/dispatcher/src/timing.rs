@@ -80,6 +80,10 @@ pub const LOAD_BALANCER_SETTLE_DELAY: Duration = Duration::from_millis(250);
 pub const LOAD_BALANCER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval for checking deferred tasks.
 pub const DEFERRED_RECHECK_INTERVAL: Duration = Duration::from_millis(25);
+
+/// How long the first assignments of a session wait for secret drivers. The node's other tasks get
+/// no changes meanwhile.
+pub const DRIVER_SECRETS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Queued writes of node states; senders wait when the queue is full. More than the nodes of one
 /// leader, so that all of them can register at once.
 pub const NODE_WRITES_QUEUED_MAX: usize = 16_384;

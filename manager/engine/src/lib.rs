@@ -10,6 +10,7 @@ mod disks;
 mod images;
 pub mod local_engine;
 mod net_namespace;
+mod plugins;
 mod proxy;
 pub mod socket_mounts;
 mod volumes;

@@ -19,6 +19,7 @@ mod node_disks;
 mod nodes;
 mod notifications;
 mod pairs;
+mod plugins;
 mod rollouts;
 #[cfg(test)]
 mod samples;
@@ -89,6 +90,8 @@ const CHECKS: &[Check] = &[
     workloads::autoscaling,
     workloads::specs,
     volumes::volumes,
+    plugins::missing,
+    plugins::cluster_volumes,
     https::host_names,
     socket_mounts::sockets,
     access::admin_sockets,

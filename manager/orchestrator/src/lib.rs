@@ -12,6 +12,7 @@ mod batch;
 mod blocked;
 pub mod canary;
 mod change;
+mod cluster_volumes;
 mod dirty;
 mod holders;
 mod job_progress;

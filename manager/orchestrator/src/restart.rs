@@ -21,6 +21,7 @@ use skep_proto::{
 use skep_store::Tables;
 
 use super::{
+    cluster_volumes::exclude_each_other,
     moves::updated_at,
     nodes::{is_drained, is_lost},
     restart_count::Restarts,
@@ -205,10 +206,10 @@ pub(super) fn start(
     // transaction.
     let pinned = pinned_node(new);
     let may_write = |old: &&Arc<Task>| {
+        let has_local_data = pinned.is_some() && old.node_id.parse().ok() == pinned;
         !is_wanted(old)
             && is_on_worker(old)
-            && pinned.is_some()
-            && old.node_id.parse().ok() == pinned
+            && (has_local_data || exclude_each_other(tables, old, new))
     };
     if others.iter().any(may_write) || has_earlier_writer(tables, new) {
         return Start::AfterStop(now.next_second());

@@ -110,7 +110,10 @@ impl<'a> SlotState<'a> {
         let may_stop = match old.last() {
             None => true,
             Some(old) if is_successor => self.may_stop_for(new, old, started, decision),
-            Some(_) => state(new) >= TaskState::Ready as i32 && self.may_stop_for_move(decision),
+            Some(old) => {
+                (state(new) >= TaskState::Ready as i32 || self.needs_volume_of(new, old, decision))
+                    && self.may_stop_for_move(decision)
+            }
         };
         if !may_stop {
             return;
@@ -140,7 +143,9 @@ impl<'a> SlotState<'a> {
         decision: &mut Decision,
     ) -> bool {
         let now = UnixMicros::from(self.now);
-        if !ServiceSettings::of_service(self.service).prepares_first() {
+        if !ServiceSettings::of_service(self.service).prepares_first()
+            || self.needs_volume_of(new, old, decision)
+        {
             return true;
         }
         if state(new) == TaskState::New as i32 && needs_addresses_of(new, old) {

@@ -59,6 +59,7 @@ impl Swarm {
         }
         let group = Arc::new(TestGroup::of(&["manager"]));
         let dispatcher = DispatcherService::new(DispatcherConfig {
+            plugins: Default::default(),
             store: store.clone(),
             group: group.clone(),
             node_id: "manager".parse().unwrap(),

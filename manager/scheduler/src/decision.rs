@@ -6,12 +6,12 @@ use skep_objects::task::{STOPPED_UNASSIGNED, is_wanted, state};
 use skep_proto::{
     ids::{NodeId, TaskId},
     sticky::{pin, pinned_node},
-    swarmkit::{GenericResource, Node, Service, Task, TaskState, TaskStatus},
+    swarmkit::{GenericResource, Node, Service, Task, TaskState, TaskStatus, VolumeAttachment},
 };
 use skep_resources::{RecordError, blocked};
 use skep_store::{Object, StoreError, Tx};
 
-use crate::{data, placement::node_accepts_tasks};
+use crate::{data, placement::node_accepts_tasks, volumes::claim};
 
 /// SwarmKit's words for a task that the scheduler found a node for.
 pub const ASSIGNED: &str = "scheduler assigned task to node";
@@ -31,6 +31,8 @@ pub enum Decision {
         node_version: u64,
         /// The generic resources that it gets.
         claimed: Vec<GenericResource>,
+        /// The cluster volumes that it gets.
+        volumes: Vec<VolumeAttachment>,
         /// The task came with its node.
         preassigned: bool,
     },
@@ -90,7 +92,7 @@ impl Decision {
         let task = tx.get::<Task>(&id).filter(|task| is_pending(task)).ok_or_else(stale)?;
         let timestamp = Some(tx.now());
         match self {
-            Decision::Assign { node, node_version, claimed, preassigned, .. } => {
+            Decision::Assign { node, node_version, claimed, volumes, preassigned, .. } => {
                 let given = task.node_id == node.as_str();
                 if !is_wanted(task) || given != *preassigned || (!given && !task.node_id.is_empty())
                 {
@@ -99,7 +101,10 @@ impl Decision {
                 let unchanged = tx.get::<Node>(node).is_some_and(|node| {
                     version_of(node) == *node_version && node_accepts_tasks(node)
                 });
-                if !unchanged || pinned_node(task).is_some_and(|pinned| pinned != *node) {
+                if !unchanged
+                    || pinned_node(task).is_some_and(|pinned| pinned != *node)
+                    || !claim::is_possible(tx, task, *node, volumes)
+                {
                     return Err(stale());
                 }
                 let task = task.clone();
@@ -111,10 +116,12 @@ impl Decision {
                 if outcome != Outcome::Written {
                     return Ok(outcome);
                 }
+                claim::request(tx, *node, volumes)?;
                 let message = if *preassigned { CONFIRMED } else { ASSIGNED };
                 tx.modify::<Task>(&id, |task| {
                     node.as_str().clone_into(&mut task.node_id);
                     task.assigned_generic_resources.clone_from(claimed);
+                    task.volumes.clone_from(volumes);
                     task.status = Some(TaskStatus {
                         state: TaskState::Assigned.into(),
                         timestamp,

@@ -5,13 +5,14 @@
 //! are evaluated once for each node and group of tasks. The others depend on the tasks on the node,
 //! and are evaluated again after every placement.
 
+use skep_objects::cluster_volumes::IN_USE;
 use skep_proto::swarmkit::Node;
 
 use super::{
     nodes::NodeInfo,
     requirements::{PluginKind, RequiredPlugin, Requirements, includes_ingress},
 };
-use crate::placement::platform_matches;
+use crate::{placement::platform_matches, volumes::Volumes};
 
 /// The filters, in the order in which they are applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -35,11 +36,14 @@ pub enum Filter {
     Volumes,
     /// It has an address in the ingress network, if the task publishes ports there.
     Ingress,
+    /// Other tasks and nodes leave it the cluster volumes. This is last, because the orchestrator
+    /// stops the old task of a slot when the new one fails only here.
+    VolumeUse,
 }
 
 impl Filter {
     /// Every filter, in order.
-    pub const ALL: [Filter; 9] = [
+    pub const ALL: [Filter; 10] = [
         Filter::Ready,
         Filter::Resources,
         Filter::Plugins,
@@ -49,6 +53,7 @@ impl Filter {
         Filter::MaxReplicas,
         Filter::Volumes,
         Filter::Ingress,
+        Filter::VolumeUse,
     ];
 
     /// Whether the result depends on the node object and the spec alone, not on what runs on the
@@ -60,7 +65,8 @@ impl Filter {
             | Filter::Resources
             | Filter::HostPorts
             | Filter::MaxReplicas
-            | Filter::Volumes => false,
+            | Filter::Volumes
+            | Filter::VolumeUse => false,
         }
     }
 
@@ -76,6 +82,7 @@ impl Filter {
             Filter::MaxReplicas => "max-replicas",
             Filter::Volumes => "volumes",
             Filter::Ingress => "ingress",
+            Filter::VolumeUse => "volume-use",
         }
     }
 
@@ -92,6 +99,7 @@ impl Filter {
             Filter::Platform => format!("unsupported platform on {count} {nodes}"),
             Filter::HostPorts => format!("host-mode port already in use on {count} {nodes}"),
             Filter::MaxReplicas => "max replicas per node limit exceed".to_owned(),
+            Filter::VolumeUse => IN_USE.to_owned(),
             Filter::Ingress => format!("no address in the ingress network on {count} {nodes}"),
             Filter::Volumes => {
                 format!("cannot fulfill requested CSI volume mounts on {count} {nodes}")
@@ -100,7 +108,13 @@ impl Filter {
     }
 
     /// Whether the node passes. `of_service` counts the active tasks of the service on it.
-    pub fn passes(self, requirements: &Requirements, node: &NodeInfo, of_service: u32) -> bool {
+    pub fn passes(
+        self,
+        requirements: &Requirements,
+        node: &NodeInfo,
+        of_service: u32,
+        volumes: &Volumes,
+    ) -> bool {
         match self {
             Filter::Ready => node.accepts(),
             Filter::Resources => node.has_room(&requirements.reservation),
@@ -115,8 +129,10 @@ impl Filter {
             Filter::MaxReplicas => {
                 requirements.max_replicas == 0 || u64::from(of_service) < requirements.max_replicas
             }
-            // Cluster volumes are not supported yet.
-            Filter::Volumes => requirements.cluster_volumes.is_empty(),
+            Filter::Volumes | Filter::VolumeUse => {
+                requirements.cluster_volumes.is_empty()
+                    || volume_failure(requirements, node, volumes) != Some(self)
+            }
             Filter::Ingress => {
                 !requirements.ingress || includes_ingress(&node.object().attachments)
             }
@@ -127,10 +143,23 @@ impl Filter {
 /// The first filter that a node fails at; none if it can take the task.
 pub type FilterVerdict = Option<Filter>;
 
+fn volume_failure(
+    requirements: &Requirements,
+    node: &NodeInfo,
+    volumes: &Volumes,
+) -> FilterVerdict {
+    let obstacle = volumes.choose(&requirements.cluster_volumes, node).err()?.obstacle;
+    Some(if obstacle.is_other_use() { Filter::VolumeUse } else { Filter::Volumes })
+}
+
 /// The first static filter that the node fails at.
-pub fn static_failure(requirements: &Requirements, node: &NodeInfo) -> FilterVerdict {
+pub fn static_failure(
+    requirements: &Requirements,
+    node: &NodeInfo,
+    volumes: &Volumes,
+) -> FilterVerdict {
     let mut filters = Filter::ALL.into_iter().filter(|filter| filter.is_static());
-    filters.find(|filter| !filter.passes(requirements, node, 0))
+    filters.find(|filter| !filter.passes(requirements, node, 0, volumes))
 }
 
 /// The first filter that the node fails at, given the result of [`static_failure`].
@@ -138,13 +167,14 @@ pub fn first_failure(
     requirements: &Requirements,
     node: &NodeInfo,
     of_service: u32,
+    volumes: &Volumes,
     static_failure: FilterVerdict,
 ) -> FilterVerdict {
     Filter::ALL.into_iter().find(|filter| {
         if filter.is_static() {
             static_failure == Some(*filter)
         } else {
-            !filter.passes(requirements, node, of_service)
+            !filter.passes(requirements, node, of_service, volumes)
         }
     })
 }

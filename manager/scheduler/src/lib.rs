@@ -31,6 +31,7 @@ mod task_group;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod volumes;
 
 use std::time::Duration;
 
@@ -65,7 +66,7 @@ pub async fn run(store: Store, clock: Clock) {
     loop {
         let (_, mut blocked) =
             store.watch(Selector::any([skep_resources::select::<BlockedSpecs>(&[""; 0])]));
-        let (view, watcher) = store.watch(Selector::kinds(&[Kind::Node, Kind::Task]));
+        let (view, watcher) = store.watch(Selector::kinds(&[Kind::Node, Kind::Task, Kind::Volume]));
         let Some(state) = load(view, clock.clone()).await else { continue };
         let scheduler = Scheduler { store: store.clone(), clock: clock.clone(), state };
         let stopped = tokio::select! {

@@ -11,7 +11,10 @@ use skep_proto::{
 };
 
 use super::requirements::{GroupSpec, HostPort};
-use crate::placement::{GenericPool, Reservation, node_accepts_tasks};
+use crate::{
+    placement::{GenericPool, Reservation, node_accepts_tasks},
+    volumes::Volumes,
+};
 
 /// Index of a node in `Nodes`. Dense, so that per-node data can be an array, and reused after the
 /// node is removed.
@@ -146,6 +149,11 @@ impl NodeInfo {
         self.tasks.iter()
     }
 
+    /// Whether the task holds something on it.
+    pub fn has_task(&self, task: &TaskId) -> bool {
+        self.tasks.contains(task)
+    }
+
     /// Billionths of a CPU that are free.
     pub fn free_nano_cpus(&self) -> i64 {
         self.free_nano_cpus
@@ -190,8 +198,10 @@ fn reported(node: &Node) -> Option<&Resources> {
 }
 
 /// All nodes.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub struct Nodes {
+    /// The cluster volumes, which the nodes share.
+    pub(crate) volumes: Volumes,
     slots: Vec<Option<NodeInfo>>,
     free: Vec<NodeIndex>,
     by_id: HashMap<NodeId, NodeIndex>,
@@ -308,6 +318,7 @@ impl Nodes {
             return;
         };
         info.release(task, usage, usages);
+        self.volumes.release(task);
     }
 
     /// Updates the number of wanted tasks.

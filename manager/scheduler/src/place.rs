@@ -13,18 +13,19 @@ use std::{
 use skep_objects::names::hostname;
 use skep_proto::{
     ids::{NodeId, TaskId},
-    swarmkit::GenericResource,
+    swarmkit::{GenericResource, VolumeAttachment},
 };
 
 use super::{
     decision::{Decision, version_of},
     filter::{FilterVerdict, first_failure, static_failure},
-    nodes::{NodeIndex, Nodes, TaskUsage},
+    nodes::{NodeIndex, NodeInfo, Nodes, TaskUsage},
     requirements::{GroupKey, GroupSpec},
     sharing::{SharedRoom, active_node},
     spread::{Rank, Tree, TreeBuilder},
     state::{Assignment, SchedulerState, ServiceCounts, TrackedTask},
     task_group::TaskGroup,
+    volumes::Volumes,
 };
 use crate::placement::label;
 
@@ -41,6 +42,7 @@ impl SchedulerState {
     pub fn decide(&mut self, now: SystemTime, max: usize) -> Vec<Decision> {
         let mut out: Vec<Decision> =
             self.unwanted.drain(..).map(|task| Decision::Stop { task }).collect();
+        self.recheck_volume_users();
         self.recheck_changed_nodes();
         self.confirm_preassigned(&mut out);
         while out.len() < max {
@@ -54,6 +56,21 @@ impl SchedulerState {
     /// Whether status texts are delayed by [`STATUS_TEXT_INTERVAL`].
     pub fn status_texts_due(&self) -> bool {
         !self.status_due.is_empty()
+    }
+
+    /// A change of a cluster volume concerns all nodes, so the tasks that wait for one start anew.
+    fn recheck_volume_users(&mut self) {
+        if !std::mem::take(&mut self.nodes.volumes.has_changed) {
+            return;
+        }
+        let has_volumes = |spec: &GroupSpec| !spec.requirements.cluster_volumes.is_empty();
+        self.waiting.retain(|key| {
+            let is_due = self.groups.get(key).is_some_and(|group| has_volumes(&group.spec));
+            self.ready.extend(is_due.then_some(key));
+            !is_due
+        });
+        let is_due = |id: &&TaskId| self.tasks.get(id).is_some_and(|task| has_volumes(task.spec()));
+        self.due.extend(self.preassigned.values().flatten().filter(is_due));
     }
 
     /// Asks the nodes that changed again for every group that waits.
@@ -123,9 +140,17 @@ impl SchedulerState {
                 tree.best().is_none_or(|best| rank <= best)
             });
             if let Some(room) = shared {
-                placement.assign(group, room.index, task, Some(room.offer(&spec)));
+                placement.assign(group, room.index, task, Some(&room));
             } else if let Some(best) = tree.best() {
-                tree.placed(placement.assign(group, best.index(), task, None));
+                // The last task may have taken the volume that made this node suitable.
+                if spec.requirements.cluster_volumes.is_empty()
+                    || placement.fits(group, best.index())
+                {
+                    tree.placed(placement.assign(group, best.index(), task, None));
+                } else {
+                    unplaced.push(queued);
+                    placement.room = 0;
+                }
             } else {
                 unplaced.push(queued);
             }
@@ -211,11 +236,12 @@ impl SchedulerState {
             let counts = spec.service.and_then(|service| self.services.get(&service));
             let of_service = counts.and_then(|c| c.get(&index)).copied().unwrap_or(0);
             let shared = shared.filter(|room| room.index == index);
+            let volumes = &self.nodes.volumes;
             let verdict = match &shared {
-                Some(room) => room.verdict(&spec, of_service),
+                Some(room) => room.verdict(&spec, of_service, volumes),
                 None => {
-                    let static_failure = static_failure(&spec.requirements, info);
-                    first_failure(&spec.requirements, info, of_service, static_failure)
+                    let static_failure = static_failure(&spec.requirements, info, volumes);
+                    first_failure(&spec.requirements, info, of_service, volumes, static_failure)
                 }
             };
             match verdict {
@@ -226,19 +252,15 @@ impl SchedulerState {
                 )),
                 Some(filter) => wait(filter.status_text(1)),
                 None => {
-                    let claimed = match shared {
-                        Some(room) => room.offer(&spec),
-                        None => info.offer(&spec.requirements.reservation),
-                    };
-                    let version = version_of(info.object());
-                    out.push(assign(task, node_id, version, &claimed, !is_pinned));
+                    let offer =
+                        Offer::of(&spec, shared.as_ref().map_or(info, |room| &room.node), volumes);
+                    let usage = offer.accept(task, spec, !is_pinned, &mut self.nodes.volumes, out);
                     if let Some(tasks) = self.preassigned.get_mut(&node_id) {
                         tasks.remove(&task);
                         if tasks.is_empty() {
                             self.preassigned.remove(&node_id);
                         }
                     }
-                    let usage = TaskUsage { spec, claimed, active: true };
                     self.hold(task, Assignment { node: index, usage, preassigned: true });
                 }
             }
@@ -269,12 +291,15 @@ impl Placement<'_> {
             && let Some((queued, node)) = group.planned.pop_first()
         {
             let Some(index) = self.nodes.index_of(&node) else { continue };
-            let Some(info) = self.nodes.get(index) else { continue };
-            let of_service = count(&self.counts, index);
-            if group.check_node(index, info, of_service).is_none() && group.queue.remove(&queued) {
+            if self.fits(group, index) && group.queue.remove(&queued) {
                 self.assign(group, index, queued.1, None);
             }
         }
+    }
+
+    /// Whether the node can take a task of the group now.
+    fn fits(&self, group: &mut TaskGroup, index: NodeIndex) -> bool {
+        group.recheck_node(index, self.nodes, count(&self.counts, index))
     }
 
     /// The tasks of the service that stay on the node.
@@ -286,9 +311,9 @@ impl Placement<'_> {
     fn needed_room(&self, group: &mut TaskGroup, old: &TaskId) -> Option<SharedRoom> {
         let index = active_node(self.tasks, old)?;
         let of_service = count(&self.counts, index);
-        group.check_node(index, self.nodes.get(index)?, of_service)?;
+        group.check_node(index, self.nodes.get(index)?, of_service, &self.nodes.volumes)?;
         let room = SharedRoom::of(self.nodes, self.tasks, old)?;
-        room.verdict(&group.spec, of_service).is_none().then_some(room)
+        room.verdict(&group.spec, of_service, &self.nodes.volumes).is_none().then_some(room)
     }
 
     /// Evaluates every node and ranks the suitable ones.
@@ -298,7 +323,8 @@ impl Placement<'_> {
         let mut tree = TreeBuilder::default();
         for (index, node) in self.nodes.iter() {
             let (of_service, replaced) = (count(&self.counts, index), count(&self.replaced, index));
-            let verdict: FilterVerdict = group.check_node(index, node, of_service);
+            let verdict: FilterVerdict =
+                group.check_node(index, node, of_service, &self.nodes.volumes);
             let staying = of_service.saturating_sub(replaced);
             let active = node.active().saturating_sub(replaced);
             let rank =
@@ -310,43 +336,64 @@ impl Placement<'_> {
         tree.build()
     }
 
-    /// Assigns a task to a suitable node, with the generic resources `shared` or else with free
-    /// ones. Returns whether the node can take another task.
+    /// Assigns a task to a suitable node, in the room of its predecessor if that is
+    /// `shared`. Returns whether the node can take another task.
     fn assign(
         &mut self,
         group: &mut TaskGroup,
         index: NodeIndex,
         task: TaskId,
-        shared: Option<Vec<GenericResource>>,
+        shared: Option<&SharedRoom>,
     ) -> bool {
         let Some(node) = self.nodes.get(index) else { return false };
         self.room -= 1;
         let spec = group.spec.clone();
-        let claimed = shared.unwrap_or_else(|| node.offer(&spec.requirements.reservation));
-        self.out.push(assign(task, node.id(), version_of(node.object()), &claimed, false));
-        let usage = TaskUsage { spec, claimed, active: true };
+        let offer = Offer::of(&spec, shared.map_or(node, |room| &room.node), &self.nodes.volumes);
+        let usage = offer.accept(task, spec, false, &mut self.nodes.volumes, self.out);
         self.nodes.occupy(index, task, &usage);
         let assignment = Assignment { node: index, usage, preassigned: false };
         self.tasks.insert(task, TrackedTask::Assigned(assignment));
         if let Some(changed) = &mut self.changed_nodes {
             changed.insert(index);
         }
-        let of_service = self.counts.entry(index).or_default();
-        *of_service += 1;
-        let of_service = *of_service;
-        let node = self.nodes.get(index);
-        node.is_some_and(|node| group.check_node(index, node, of_service).is_none())
+        *self.counts.entry(index).or_default() += 1;
+        self.fits(group, index)
     }
 }
 
-fn assign(
-    task: TaskId,
+/// What a suitable node has for a task.
+struct Offer {
     node: NodeId,
     node_version: u64,
-    claimed: &[GenericResource],
-    preassigned: bool,
-) -> Decision {
-    Decision::Assign { task, node, node_version, claimed: claimed.to_vec(), preassigned }
+    claimed: Vec<GenericResource>,
+    volumes: Vec<VolumeAttachment>,
+}
+
+impl Offer {
+    fn of(spec: &GroupSpec, node: &NodeInfo, volumes: &Volumes) -> Offer {
+        Offer {
+            node: node.id(),
+            node_version: version_of(node.object()),
+            claimed: node.offer(&spec.requirements.reservation),
+            volumes: volumes.choose(&spec.requirements.cluster_volumes, node).unwrap_or_default(),
+        }
+    }
+
+    /// Adds the decision, takes the volumes, and returns what the task uses of its node.
+    fn accept(
+        self,
+        task: TaskId,
+        spec: Arc<GroupSpec>,
+        preassigned: bool,
+        all_volumes: &mut Volumes,
+        out: &mut Vec<Decision>,
+    ) -> TaskUsage {
+        let Offer { node, node_version, claimed, volumes } = self;
+        all_volumes.occupy(task, node, &spec.requirements.cluster_volumes, &volumes);
+        let usage = TaskUsage { spec, claimed: claimed.clone(), active: true };
+        out.push(Decision::Assign { task, node, node_version, claimed, volumes, preassigned });
+        usage
+    }
 }
 
 fn count(counts: &ServiceCounts, index: NodeIndex) -> u32 {

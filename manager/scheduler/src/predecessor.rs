@@ -50,6 +50,8 @@ fn finds_node(state: &SchedulerState, task: &Task, spec: &GroupSpec) -> bool {
     state.nodes().iter().any(|(index, node)| {
         let of_service = state.of_service(spec.service, index);
         only.is_none_or(|only| only == Some(index))
-            && Filter::ALL.iter().all(|filter| filter.passes(&spec.requirements, node, of_service))
+            && Filter::ALL.iter().all(|filter| {
+                filter.passes(&spec.requirements, node, of_service, &state.nodes.volumes)
+            })
     })
 }

@@ -106,8 +106,8 @@ pub struct Requirements {
     pub plugins: Vec<RequiredPlugin>,
     /// Labels to spread the tasks over, outermost first.
     pub preferences: Vec<String>,
-    /// Cluster volumes, by name.
-    pub cluster_volumes: Vec<String>,
+    /// The mounts of cluster volumes.
+    pub cluster_volumes: Vec<Mount>,
     /// Whether the task is attached to the ingress network.
     pub ingress: bool,
 }
@@ -132,7 +132,7 @@ impl Requirements {
             platforms: placement.map(|p| p.platforms.clone()).unwrap_or_default(),
             plugins: plugins(task, container),
             preferences: placement.map(|p| preferences(&p.preferences)).unwrap_or_default(),
-            cluster_volumes: mounts(container, Type::Cluster).map(|m| m.source.clone()).collect(),
+            cluster_volumes: mounts(container, Type::Cluster).cloned().collect(),
             ingress: includes_ingress(&task.networks),
         }
     }

@@ -1,5 +1,5 @@
 //! The successor of a task starts only after that task has stopped. So on the task's node it may
-//! use the same host ports, reservations and share of `max_replicas`.
+//! use the same host ports, reservations, cluster volumes and share of `max_replicas`.
 //!
 //! While both exist, both are counted. No third task gets their room if the successor fails.
 
@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use skep_objects::successor::predecessor;
 use skep_proto::{
     ids::{Id, TaskId},
-    swarmkit::{GenericResource, Task},
+    swarmkit::Task,
 };
 
 use super::{
@@ -17,6 +17,7 @@ use super::{
     requirements::{GroupKey, GroupSpec},
     state::{SchedulerState, ServiceCounts, TrackedTask, usage},
     task_group::TaskGroup,
+    volumes::Volumes,
 };
 
 /// The predecessor of each successor of one service.
@@ -25,7 +26,7 @@ pub(super) type Predecessors = HashMap<TaskId, TaskId>;
 /// The node of a predecessor, as it is without that task.
 pub(super) struct SharedRoom {
     pub(super) index: NodeIndex,
-    node: NodeInfo,
+    pub(super) node: NodeInfo,
 }
 
 impl SharedRoom {
@@ -42,15 +43,21 @@ impl SharedRoom {
     }
 
     /// The first filter that refuses the successor. `of_service` includes the predecessor.
-    pub(super) fn verdict(&self, spec: &GroupSpec, of_service: u32) -> FilterVerdict {
+    pub(super) fn verdict(
+        &self,
+        spec: &GroupSpec,
+        of_service: u32,
+        volumes: &Volumes,
+    ) -> FilterVerdict {
         let requirements = &spec.requirements;
-        let static_failure = static_failure(requirements, &self.node);
-        first_failure(requirements, &self.node, of_service.saturating_sub(1), static_failure)
-    }
-
-    /// The generic resources that the successor gets.
-    pub(super) fn offer(&self, spec: &GroupSpec) -> Vec<GenericResource> {
-        self.node.offer(&spec.requirements.reservation)
+        let static_failure = static_failure(requirements, &self.node, volumes);
+        first_failure(
+            requirements,
+            &self.node,
+            of_service.saturating_sub(1),
+            volumes,
+            static_failure,
+        )
     }
 }
 
@@ -121,7 +128,7 @@ impl SchedulerState {
             active_node(&self.tasks, old).is_some_and(|node| self.changed_nodes.contains(&node))
                 && is_queued()
                 && SharedRoom::of(&self.nodes, &self.tasks, old).is_some_and(|room| {
-                    room.verdict(spec, self.of_service(spec.service, room.index)).is_none()
+                    room.verdict(spec, self.of_service(spec.service, room.index), &self.nodes.volumes).is_none()
                 })
         })
     }

@@ -16,7 +16,7 @@ use skep_proto::{
     ids::{Id, NodeId, TaskId},
     moves::TaskMove,
     sticky::required_node,
-    swarmkit::{Node, Task, TaskState},
+    swarmkit::{Node, Task, TaskState, Volume},
 };
 use skep_store::{Commit, Event, Tables};
 
@@ -115,6 +115,11 @@ impl SchedulerState {
                 state.put_node(id, node.clone());
             }
         }
+        for volume in tables.all::<Volume>() {
+            if let Ok(id) = volume.id.parse() {
+                state.nodes.volumes.put(id, Some(volume.clone()));
+            }
+        }
         for task in tables.all::<Task>() {
             if let Ok(id) = task.id.parse() {
                 state.put_task(id, task, now);
@@ -132,6 +137,9 @@ impl SchedulerState {
                     Some(node) => self.put_node(change.id.into(), node.clone()),
                     None => self.remove_node(change.id.into()),
                 },
+                Event::Volume(change) => {
+                    self.nodes.volumes.put(change.id.into(), change.new.clone())
+                }
                 Event::Task(change) => match &change.new {
                     Some(task) => self.put_task(change.id.into(), task, now),
                     None => self.forget(change.id.into()),
@@ -280,9 +288,10 @@ impl SchedulerState {
     fn put_running(&mut self, id: TaskId, task: &Task) {
         // It may have been queued.
         self.forget(id);
-        let node = task.node_id.parse().ok().and_then(|node| self.nodes.index_of(&node));
-        let Some(node) = node else { return };
+        let Ok(node_id) = task.node_id.parse() else { return };
+        let Some(node) = self.nodes.index_of(&node_id) else { return };
         let spec = self.join_group(id, task);
+        self.nodes.volumes.occupy(id, node_id, &spec.requirements.cluster_volumes, &task.volumes);
         let claimed = task.assigned_generic_resources.clone();
         let usage = TaskUsage { spec, claimed, active: is_wanted(task) };
         self.hold(id, Assignment { node, usage, preassigned: task.slot == 0 });

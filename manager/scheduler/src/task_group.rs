@@ -12,6 +12,7 @@ use super::{
     filter::{self, Failures, FilterVerdict},
     nodes::{NodeIndex, NodeInfo, Nodes},
     requirements::GroupSpec,
+    volumes::Volumes,
 };
 
 /// The tasks of one service and spec version, or one task that stands alone.
@@ -62,6 +63,7 @@ impl TaskGroup {
         index: NodeIndex,
         node: &NodeInfo,
         of_service: u32,
+        volumes: &Volumes,
     ) -> FilterVerdict {
         let at = index as usize;
         if self.static_failures.len() <= at {
@@ -70,9 +72,11 @@ impl TaskGroup {
         }
         let known = &mut self.static_failures[at];
         if known.0 != node.revision() {
-            *known = (node.revision(), filter::static_failure(&self.spec.requirements, node));
+            *known =
+                (node.revision(), filter::static_failure(&self.spec.requirements, node, volumes));
         }
-        let verdict = filter::first_failure(&self.spec.requirements, node, of_service, known.1);
+        let verdict =
+            filter::first_failure(&self.spec.requirements, node, of_service, volumes, known.1);
         self.remember(index, Some(verdict));
         verdict
     }
@@ -80,7 +84,7 @@ impl TaskGroup {
     /// Evaluates a changed node again. Returns whether it is suitable now.
     pub fn recheck_node(&mut self, index: NodeIndex, nodes: &Nodes, of_service: u32) -> bool {
         match nodes.get(index) {
-            Some(node) => self.check_node(index, node, of_service).is_none(),
+            Some(node) => self.check_node(index, node, of_service, &nodes.volumes).is_none(),
             None => {
                 self.remember(index, None);
                 false

@@ -1,10 +1,13 @@
 //! Sample nodes and tasks for tests.
 
 use skep_proto::swarmkit::{
-    Annotations, ContainerSpec, EngineDescription, GenericResource, Node, NodeDescription,
-    NodeSpec, NodeStatus, Placement, PlacementPreference, Platform, ResourceRequirements,
-    Resources, SpreadOver, Task, TaskSpec, TaskState, TaskStatus, Version,
-    placement_preference::Preference, task_spec::Runtime,
+    Annotations, ContainerSpec, Driver, EngineDescription, GenericResource, Mount, Node,
+    NodeCsiInfo, NodeDescription, NodeSpec, NodeStatus, Placement, PlacementPreference, Platform,
+    ResourceRequirements, Resources, SpreadOver, Task, TaskSpec, TaskState, TaskStatus, Version,
+    Volume, VolumeAccessMode, VolumeSpec, mount,
+    placement_preference::Preference,
+    task_spec::Runtime,
+    volume_access_mode::{Scope, Sharing},
 };
 
 /// One CPU, in billionths.
@@ -141,4 +144,46 @@ pub fn on(mut task: Task, node: &str, state: TaskState) -> Task {
 pub fn wanted(mut task: Task, desired: TaskState) -> Task {
     task.desired_state = desired.into();
     task
+}
+
+/// A node with the CSI plugin `csi`, which knows it as `csi-ID`.
+pub fn with_csi(mut node: Node) -> Node {
+    let (plugin_name, node_id) = ("csi:latest".into(), format!("csi-{}", node.id));
+    node.description.get_or_insert_default().csi_info.push(NodeCsiInfo {
+        plugin_name,
+        node_id,
+        ..Default::default()
+    });
+    node
+}
+
+/// A created cluster volume of that plugin, whose ID is its name.
+pub fn volume(name: &str, scope: Scope, sharing: Sharing) -> Volume {
+    let access_mode =
+        VolumeAccessMode { scope: scope.into(), sharing: sharing.into(), access_type: None };
+    let spec = VolumeSpec {
+        annotations: Some(Annotations { name: name.into(), ..Default::default() }),
+        driver: Some(Driver { name: "csi".into(), ..Default::default() }),
+        access_mode: Some(access_mode),
+        ..Default::default()
+    };
+    Volume {
+        id: name.into(),
+        spec: Some(spec),
+        volume_info: Some(Default::default()),
+        ..Default::default()
+    }
+}
+
+/// The task with mounts of cluster volumes, each `SOURCE` or `SOURCE:ro`.
+pub fn mounting(task: Task, sources: &[&str]) -> Task {
+    let mounts = sources.iter().enumerate().map(|(number, source)| Mount {
+        r#type: mount::Type::Cluster.into(),
+        source: source.trim_end_matches(":ro").into(),
+        target: format!("/{number}"),
+        readonly: source.ends_with(":ro"),
+        ..Default::default()
+    });
+    let container = ContainerSpec { mounts: mounts.collect(), ..Default::default() };
+    with_spec(task, |spec| spec.runtime = Some(Runtime::Container(container)))
 }

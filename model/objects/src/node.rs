@@ -19,6 +19,12 @@ pub fn is_ours(description: Option<&NodeDescription>) -> bool {
     engine.is_some_and(|engine| engine.engine_version.starts_with(OURS))
 }
 
+/// The major and minor version of the node's Docker Engine.
+pub fn engine_version(node: &Node) -> Option<(u32, u32)> {
+    let mut parts = node.description.as_ref()?.engine.as_ref()?.engine_version.split('.');
+    Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+}
+
 /// Whether the node is down or silent, so that its last reports say nothing.
 pub fn is_lost(node: &Node) -> bool {
     held_reason(node).is_some()

@@ -7,7 +7,7 @@ use skep_proto::{
     },
 };
 
-/// Label of a task that must stop because its volume is locked. The value says for what.
+/// Label of a task that must stop and release its volumes. The value says for what.
 pub const STOP_LABEL: &str = "skep.stopped-for";
 
 /// A local volume with a name that the managers know.

@@ -14,6 +14,7 @@
 pub mod autoscaling;
 pub mod blocked;
 pub mod canary;
+pub mod cluster_volumes;
 pub mod data_warnings;
 pub mod deployment;
 pub mod https;

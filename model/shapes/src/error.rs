@@ -42,4 +42,8 @@ pub enum SpecError {
     Availability(String),
     #[error("invalid protocol: {0:?}")]
     ExternalCaProtocol(String),
+    #[error("invalid Scope: {0:?}; use single or multi")]
+    Scope(String),
+    #[error("invalid Sharing: {0:?}; use none, readonly, onewriter or all")]
+    Sharing(String),
 }

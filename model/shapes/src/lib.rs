@@ -38,6 +38,7 @@ mod tests;
 pub mod time;
 pub mod time_arg;
 mod version;
+mod volume;
 pub mod words;
 
 use std::{borrow::Cow, collections::BTreeMap};
@@ -62,6 +63,7 @@ pub use shared::{Shared, TaskShapes};
 pub use swarm::*;
 pub use task::*;
 pub use task_spec::*;
+pub use volume::*;
 
 /// A string that is borrowed from a message or owned.
 pub type Text<'a> = Cow<'a, str>;

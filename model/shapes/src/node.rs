@@ -99,8 +99,8 @@ pub struct NodeCSIInfo<'a> {
     pub accessible_topology: Option<Topology<'a>>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
 pub struct Topology<'a> {
     #[serde(skip_serializing_if = "is_empty")]
     pub segments: Pairs<'a>,

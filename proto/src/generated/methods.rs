@@ -102,6 +102,7 @@ pub static METHODS: &[Method] = &[
     Method { path: "/skep.v1.Images/PruneImages", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.Lists/ListTaskPages", client_streaming: false, server_streaming: true, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.LocalVolumes/CancelVolumeOperations", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
+    Method { path: "/skep.v1.LocalVolumes/DetachVolume", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.LocalVolumes/ExportVolume", client_streaming: false, server_streaming: true, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.LocalVolumes/ImportVolume", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },
     Method { path: "/skep.v1.LocalVolumes/ListLocalVolumes", client_streaming: false, server_streaming: false, access: Access { insecure: false, worker: false, manager: true } },

@@ -1864,6 +1864,63 @@ pub struct ListLocalVolumesResponse {
     /// Which nodes do not report, a sentence for each cause.
     #[prost(string, repeated, tag = "2")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "3")]
+    pub cluster_volumes: ::prost::alloc::vec::Vec<ClusterVolume>,
+}
+/// A cluster volume in a list.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterVolume {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub driver: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(uint64, optional, tag = "5")]
+    pub size_bytes: ::core::option::Option<u64>,
+    /// The nodes that have it, get it, or have not released it yet. A removed node has its ID here.
+    #[prost(string, repeated, tag = "6")]
+    pub hostnames: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "7")]
+    pub service_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "8")]
+    pub status: ::prost::alloc::string::String,
+    /// What holds it up, such as the plugin's error.
+    #[prost(string, tag = "9")]
+    pub problem: ::prost::alloc::string::String,
+}
+/// Stored: what SwarmKit's Volume has no field for.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClusterVolumeRecord {
+    #[prost(string, tag = "1")]
+    pub volume_id: ::prost::alloc::string::String,
+    /// Whether CreateVolume may have reached the plugin.
+    #[prost(bool, tag = "2")]
+    pub is_requested: bool,
+    /// The last error of CreateVolume or DeleteVolume.
+    #[prost(string, tag = "3")]
+    pub error: ::prost::alloc::string::String,
+    /// The plugin's ID of each node, to detach the volume from one that was removed.
+    #[prost(btree_map = "string, string", tag = "4")]
+    pub csi_node_ids: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Nodes from which the operator has detached it. They unmount it when they return.
+    #[prost(string, repeated, tag = "5")]
+    pub detached_node_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DetachVolumeRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub node_id: ::prost::alloc::string::String,
+    /// Do not call the plugin.
+    #[prost(bool, tag = "3")]
+    pub forget: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PinVolumeRequest {
@@ -2128,6 +2185,7 @@ crate::grpc::impl_wire!(PinVolumeRequest);
 crate::grpc::impl_wire!(VolumeChange);
 crate::grpc::impl_wire!(UnpinVolumeRequest);
 crate::grpc::impl_wire!(RemoveLocalVolumeRequest);
+crate::grpc::impl_wire!(DetachVolumeRequest);
 crate::grpc::impl_wire!(MoveVolumesRequest);
 crate::grpc::impl_wire!(VolumeOperations);
 crate::grpc::impl_wire!(SnapshotVolumeRequest);
@@ -2185,6 +2243,15 @@ pub mod local_volumes_client {
         ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status> {
             self.caller
                 .unary("/skep.v1.LocalVolumes/RemoveLocalVolume", request.into_request())
+                .await
+        }
+        /// Starts to detach a cluster volume without waiting for the node. ListLocalVolumes shows the result.
+        pub async fn detach_volume(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DetachVolumeRequest>,
+        ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status> {
+            self.caller
+                .unary("/skep.v1.LocalVolumes/DetachVolume", request.into_request())
                 .await
         }
         pub async fn move_volumes(
@@ -2290,6 +2357,11 @@ pub mod local_volumes_server {
             &self,
             request: tonic::Request<super::RemoveLocalVolumeRequest>,
         ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status>;
+        /// Starts to detach a cluster volume without waiting for the node. ListLocalVolumes shows the result.
+        async fn detach_volume(
+            &self,
+            request: tonic::Request<super::DetachVolumeRequest>,
+        ) -> Result<tonic::Response<super::VolumeChange>, tonic::Status>;
         async fn move_volumes(
             &self,
             request: tonic::Request<super::MoveVolumesRequest>,
@@ -2366,6 +2438,10 @@ pub mod local_volumes_server {
                             request,
                             |service, call| T::remove_local_volume(service, call),
                         )
+                }
+                "/skep.v1.LocalVolumes/DetachVolume" => {
+                    self.0
+                        .unary(request, |service, call| T::detach_volume(service, call))
                 }
                 "/skep.v1.LocalVolumes/MoveVolumes" => {
                     self.0.unary(request, |service, call| T::move_volumes(service, call))

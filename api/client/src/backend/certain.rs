@@ -89,6 +89,8 @@ creates! {
         list_configs(ListConfigsRequest, list_configs_request) -> configs;
     create_network(CreateNetworkRequest) -> CreateNetworkResponse { network },
         list_networks(ListNetworksRequest, list_networks_request) -> networks;
+    create_volume(CreateVolumeRequest) -> CreateVolumeResponse { volume },
+        list_volumes(ListVolumesRequest, list_volumes_request) -> volumes;
 }
 
 macro_rules! removals {
@@ -117,6 +119,7 @@ macro_rules! removals {
 removals! {
     remove_service(RemoveServiceRequest) -> RemoveServiceResponse;
     remove_secret(RemoveSecretRequest) -> RemoveSecretResponse;
+    remove_volume(RemoveVolumeRequest) -> RemoveVolumeResponse;
     remove_config(RemoveConfigRequest) -> RemoveConfigResponse;
     remove_network(RemoveNetworkRequest) -> RemoveNetworkResponse;
 }

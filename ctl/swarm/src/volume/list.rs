@@ -12,7 +12,7 @@ use skep_ctl_base::{
 };
 use skep_proto::{
     prost_types::Timestamp,
-    skep::{ListLocalVolumesRequest, ListLocalVolumesResponse, LocalVolume},
+    skep::{ClusterVolume, ListLocalVolumesRequest, ListLocalVolumesResponse, LocalVolume},
 };
 use skep_shapes::time::ago;
 
@@ -28,7 +28,7 @@ const COLUMNS: &[Column] = &[
     column("Status", "STATUS"),
 ];
 
-/// List the local volumes of all nodes
+/// List the local volumes of all nodes, and the cluster volumes
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  skep volume ls --node node-2")]
 pub struct List {
@@ -53,26 +53,36 @@ pub struct Inspect {
 
 impl List {
     pub(super) async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let ListLocalVolumesResponse { mut volumes, warnings } =
+        let ListLocalVolumesResponse { mut volumes, warnings, mut cluster_volumes } =
             list(&session.connection, &self.volumes).await?;
         if let Some(given) = &self.node {
             let node = resolve_node(&session.connection, given).await?;
             volumes.retain(|volume| volume.node_id == node.id);
+            let hostname = node.description.unwrap_or_default().hostname;
+            cluster_volumes.retain(|volume| volume.hostnames.contains(&hostname));
         }
-        session.output.list(COLUMNS, &Vec::from_iter(volumes.iter().map(row)), &self.options)?;
+        let rows = volumes.iter().map(row).chain(cluster_volumes.iter().map(cluster_row));
+        session.output.list(COLUMNS, &Vec::from_iter(rows), &self.options)?;
         warnings.iter().for_each(|text| warn(text));
+        for ClusterVolume { name, problem, .. } in
+            cluster_volumes.iter().filter(|own| !own.problem.is_empty())
+        {
+            warn(&format!("cluster volume {name}: {problem}"));
+        }
         Ok(())
     }
 }
 
 impl Inspect {
     pub(super) async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let volumes = list(&session.connection, &self.volumes).await?.volumes;
-        session.output.inspect(&Vec::from_iter(volumes.iter().map(details)), &self.options)?;
+        let reply = list(&session.connection, &self.volumes).await?;
+        let mut volumes = Vec::from_iter(reply.volumes.iter().map(details));
+        volumes.extend(reply.cluster_volumes.iter().map(cluster_details));
+        session.output.inspect(&volumes, &self.options)?;
         match self
             .volumes
             .into_iter()
-            .find(|name| !volumes.iter().any(|volume| volume.name == *name))
+            .find(|name| !volumes.iter().any(|volume| volume["Name"] == *name))
         {
             Some(name) => Err(Failure::NotFound { noun: "volume", name }),
             None => Ok(()),
@@ -92,7 +102,35 @@ async fn list(
         .map_err(Failure::call("list volumes"))?
         .into_inner();
     reply.volumes.sort_by_cached_key(|volume| [natural(&volume.name), natural(&volume.hostname)]);
+    reply.cluster_volumes.sort_by_cached_key(|volume| natural(&volume.name));
     Ok(reply)
+}
+
+fn cluster_row(volume: &ClusterVolume) -> Value {
+    json!({
+        "ID": volume.name,
+        "Name": volume.name,
+        "Node": volume.hostnames.join(", "),
+        "Size": volume.size_bytes.map(bytes).unwrap_or_default(),
+        "Pinned": "",
+        "UsedBy": volume.service_names.join(", "),
+        "LastBackup": "",
+        "Status": format!("cluster volume, {}", volume.status),
+    })
+}
+
+fn cluster_details(volume: &ClusterVolume) -> Value {
+    json!({
+        "ID": volume.id,
+        "Name": volume.name,
+        "Driver": volume.driver,
+        "Group": volume.group,
+        "Nodes": volume.hostnames,
+        "SizeBytes": volume.size_bytes,
+        "UsedBy": volume.service_names,
+        "Status": volume.status,
+        "Problem": volume.problem,
+    })
 }
 
 fn row(volume: &LocalVolume) -> Value {

@@ -1,5 +1,6 @@
 //! `skep volume`.
 
+mod detach;
 mod export;
 mod follow;
 mod import;
@@ -33,6 +34,7 @@ pub enum Command {
     Cancel(moves::Cancel),
     Export(export::Export),
     Import(import::Import),
+    Detach(detach::Detach),
     #[command(name = "rm", visible_alias = "remove")]
     Remove(remove::Remove),
 }
@@ -48,6 +50,7 @@ pub async fn run(command: Command, session: Session) -> Result<(), Failure> {
         Command::Cancel(cancel) => cancel.run(session).await,
         Command::Export(export) => export.run(session).await,
         Command::Import(import) => import.run(session).await,
+        Command::Detach(detach) => detach.run(session).await,
         Command::Remove(remove) => remove.run(session).await,
     }
 }

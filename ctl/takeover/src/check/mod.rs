@@ -8,6 +8,7 @@ mod clocks;
 pub mod constraints;
 mod managers;
 mod nodes;
+mod plugins;
 #[cfg(test)]
 pub(super) mod samples;
 mod services;
@@ -39,8 +40,7 @@ const SWARM_CHECKS: &[fn(&Inventory) -> Vec<Finding>] = &[
     unsupported::fips,
     unsupported::network_drivers,
     unsupported::ipam_drivers,
-    unsupported::cluster_volumes,
-    unsupported::secret_drivers,
+    plugins::missing,
     managers::unreachable,
     managers::without_margin,
     managers::even,

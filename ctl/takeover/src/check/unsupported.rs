@@ -8,7 +8,7 @@ use skep_diagnosis::{
 };
 use skep_proto::{
     network::PREDEFINED_LABEL,
-    swarmkit::{Driver, Network, Secret, Volume},
+    swarmkit::{Driver, Network},
 };
 
 use crate::inventory::Inventory;
@@ -86,62 +86,10 @@ fn networks(
     ]
 }
 
-/// Cluster volumes are kept and not served: tasks that mount one would find no node.
-pub fn cluster_volumes(inventory: &Inventory) -> Vec<Finding> {
-    if inventory.volumes.is_empty() {
-        return Vec::new();
-    }
-    let name = |volume: &Volume| {
-        let annotations = volume.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
-        annotations.map_or(volume.id.clone(), |annotations| annotations.name.clone())
-    };
-    let names: Vec<String> = inventory.volumes.iter().map(name).collect();
-    let what = format!(
-        "{}, which are not supported: new tasks that mount one would stay pending: {}",
-        counted(names.len(), "cluster volume"),
-        shortened(&names)
-    );
-    let advice = "Use local volumes or volume plugins instead, and remove the cluster volumes.";
-    let remove = names.iter().map(|name| command(["docker", "volume", "rm", name]));
-    vec![
-        Finding::new("cluster-volume", Severity::Problem, what, advice)
-            .commands(remove)
-            .objects(inventory.volumes.iter().map(|volume| &volume.id)),
-    ]
-}
-
-/// Secrets whose data a plugin holds: new tasks that use one would be refused by their engine.
-pub fn secret_drivers(inventory: &Inventory) -> Vec<Finding> {
-    let has_driver = |secret: &&Secret| {
-        !driver(secret.spec.as_ref().and_then(|spec| spec.driver.as_ref())).is_empty()
-    };
-    let secrets: Vec<&Secret> = inventory.secrets.iter().filter(has_driver).collect();
-    if secrets.is_empty() {
-        return Vec::new();
-    }
-    let names: Vec<&str> = secrets.iter().map(|secret| secret.name()).collect();
-    let what = format!(
-        "{} with a secret driver, which is not supported: new tasks that use one would fail: {}",
-        counted(secrets.len(), "secret"),
-        shortened(&names)
-    );
-    let advice = "Create secrets that contain the data, and use these in the services.";
-    let create = names
-        .iter()
-        .map(|name| command([inventory.program, "secret", "create", &format!("{name}-data"), "-"]));
-    vec![
-        Finding::new("secret-driver", Severity::Problem, what, advice)
-            .commands(create)
-            .objects(secrets.iter().map(|secret| &secret.id)),
-    ]
-}
-
 #[cfg(test)]
 mod tests {
     use skep_ca::token::RootDigest;
-    use skep_proto::swarmkit::{
-        IpamOptions, JoinTokens, NetworkSpec, RootCa, SecretSpec, VolumeSpec,
-    };
+    use skep_proto::swarmkit::{IpamOptions, JoinTokens, NetworkSpec, RootCa};
 
     use super::*;
     use crate::check::samples::{Sample, brief, named};
@@ -176,22 +124,6 @@ mod tests {
             let found = [network_drivers, ipam_drivers].map(|check| check(&inventory)).concat();
             assert_eq!(brief(&found), expected);
         }
-    }
-
-    #[test]
-    fn volumes_and_secrets_that_are_not_served_are_found() {
-        let mut inventory = Sample::default().inventory();
-        assert!(cluster_volumes(&inventory).is_empty() && secret_drivers(&inventory).is_empty());
-        let spec = Some(VolumeSpec { annotations: named("data"), ..Default::default() });
-        inventory.volumes.push(Volume { id: "volume".into(), spec, ..Default::default() });
-        for (id, driver) in [("plain", None), ("vault", Some("vault"))] {
-            let driver =
-                driver.map(|name: &str| Driver { name: name.into(), ..Default::default() });
-            let spec = Some(SecretSpec { annotations: named(id), driver, ..Default::default() });
-            inventory.secrets.push(Secret { id: id.into(), spec, ..Default::default() });
-        }
-        assert_eq!(brief(&cluster_volumes(&inventory)), ["cluster-volume Problem: volume"]);
-        assert_eq!(brief(&secret_drivers(&inventory)), ["secret-driver Problem: vault"]);
     }
 
     #[test]

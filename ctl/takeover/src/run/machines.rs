@@ -10,6 +10,7 @@ use skep_ctl_base::{
     objects::Stored as _,
 };
 use skep_diagnosis::{finding::shortened, socket_mounts::old_connections};
+use skep_objects::plugins::in_use;
 use skep_proto::{
     pairing::{is_managers_engine, mounts_docker_socket, partner_id},
     skep::{DiagnoseRequest, DiagnosisManager},
@@ -81,6 +82,11 @@ impl Runner {
 pub(super) fn depends_on_roles(inventory: &Inventory) -> bool {
     [NodeRole::Manager, NodeRole::Worker].iter().any(|r| !constrained(inventory, *r).is_empty())
         || inventory.services.iter().any(uses_socket)
+        || first_plugin(inventory).is_some()
+}
+
+fn first_plugin(inventory: &Inventory) -> Option<&str> {
+    in_use(inventory.volumes.iter(), inventory.secrets.iter()).first().map(|(_, name)| *name)
 }
 
 /// Why this engine cannot be promoted beside its daemon, if it is not a manager yet.
@@ -134,6 +140,9 @@ fn daemon_obstacle(
 fn service_obstacle(inventory: &Inventory, allow_socket_loss: bool) -> Option<String> {
     let for_managers = constrained(inventory, NodeRole::Manager);
     let has_paired_manager = inventory.nodes.iter().any(is_managers_engine);
+    if let Some(plugin) = first_plugin(inventory).filter(|_| !has_paired_manager) {
+        return Some(format!("no skepd could call plugin {plugin}; start them with --engine"));
+    }
     inventory.unpaired_managers().find_map(|node| {
         let tasks = inventory
             .tasks_on_managers

@@ -4,7 +4,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use skep_objects::{names::hostname, node::desired_role};
 use skep_proto::swarmkit::{
-    ContainerSpec, Node, Service, Task, TaskSpec, TaskState, service_spec::Mode, task_spec::Runtime,
+    ContainerSpec, Node, Service, Task, TaskSpec, TaskState, Volume, service_spec::Mode,
+    task_spec::Runtime,
 };
 use skep_resources::volumes::operations;
 use skep_store::{Object, Tables};
@@ -35,6 +36,7 @@ impl Change<'_> {
     pub fn record(&self) {
         self.record_kind(describe_node);
         self.record_kind(describe_service);
+        self.record_kind(|volume| describe_volume(self.new, volume));
         let (old, new) = (operations(self.old), operations(self.new));
         for one in new.iter().filter(|one| !old.contains(one)) {
             timeline::record(
@@ -103,6 +105,12 @@ pub fn describe_task(tables: &Tables, task: &Task) -> String {
         state(task),
         task.desired_state()
     )
+}
+
+fn describe_volume(tables: &Tables, volume: &Volume) -> String {
+    let host = |id| tables.get_text::<Node>(id).map_or("no node", |node| hostname(node));
+    let states = volume.publish_status.iter().map(|own| (host(&own.node_id), own.state()));
+    format!("volume {}: {:?}", volume.name().unwrap_or_default(), Vec::from_iter(states))
 }
 
 fn describe_node(node: &Node) -> String {

@@ -2,8 +2,8 @@
 
 use skep_objects::names::hostname;
 use skep_proto::{
-    skep::{Autoscaling, Canary, JobSchedule, ServiceRevision},
-    swarmkit::{Node, Resource, Service, Task},
+    skep::{Autoscaling, Canary, ClusterVolumeRecord, JobSchedule, ServiceRevision},
+    swarmkit::{Node, Resource, Service, Task, Volume},
 };
 use skep_resources::Typed as _;
 
@@ -18,9 +18,19 @@ pub fn check(world: &World) -> Result<(), Violation> {
     if let Some(task) = tables.all::<Task>().next() {
         return Err(violation!("{} is left", describe_task(tables, task)));
     }
+    if tables.count::<Volume>() + world.plugin.storage.state().disks.len() > 0 {
+        return Err(violation!("a cluster volume is left"));
+    }
     let mut kinds = tables.all::<Resource>().map(|resource| resource.kind.as_str());
     if let Some(kind) = kinds.find(|kind| {
-        [Autoscaling::KIND, Canary::KIND, JobSchedule::KIND, ServiceRevision::KIND].contains(kind)
+        [
+            Autoscaling::KIND,
+            Canary::KIND,
+            ClusterVolumeRecord::KIND,
+            JobSchedule::KIND,
+            ServiceRevision::KIND,
+        ]
+        .contains(kind)
     }) {
         return Err(violation!("an object of the kind {kind} is left"));
     }

@@ -51,6 +51,7 @@ pub fn check(world: &World) -> Result<(), Violation> {
     }
     check_workers(world, tables)?;
     super::secrets::check_at_rest(world, tables)?;
+    super::cluster_volumes::check_at_rest(world)?;
     check_stack(tables)
 }
 

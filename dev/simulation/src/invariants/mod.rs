@@ -8,6 +8,7 @@ mod autoscaling;
 mod canaries;
 pub mod change;
 pub mod cleanup;
+mod cluster_volumes;
 pub mod convergence;
 mod durability;
 mod jobs;
@@ -77,6 +78,7 @@ impl Invariants {
         }
         named("secrets", self.secrets.check(world))?;
         named("volumes", self.volumes.check(world, &self.ledger.lock()))?;
+        named("cluster_volumes", cluster_volumes::check(world))?;
         named("quorum_margin", self.quorum_margin.check(world))
     }
 

@@ -30,8 +30,11 @@ impl Secrets {
     pub fn check(&self, world: &World) -> Result<(), Violation> {
         for (machine, worker) in world.workers() {
             for secret in worker.node().held() {
-                let uses =
-                    |id: &str| self.of_task.get(id).is_none_or(|secrets| secrets.contains(&secret));
+                let uses = |id: &str| {
+                    self.of_task
+                        .get(id)
+                        .is_none_or(|secrets| secrets.iter().any(|own| is_it(&secret, own, id)))
+                };
                 if !worker.node().tasks().iter().any(|(task, _)| uses(task.id.as_str())) {
                     return Err(violation!(
                         "{} has secret {secret}, which none of its tasks uses",
@@ -44,15 +47,25 @@ impl Secrets {
     }
 }
 
+/// Whether what a worker holds is this secret, or the value that its driver has made for this task.
+fn is_it(held: &str, secret: &str, task: &str) -> bool {
+    held == secret || held.split_once('.') == Some((secret, task))
+}
+
 /// Once the swarm has converged, tasks that have ended are no reason to have a secret.
 pub fn check_at_rest(world: &World, tables: &Tables) -> Result<(), Violation> {
     for (machine, worker) in world.workers() {
         let tasks =
             tables.all::<Task>().filter(|task| task.node_id == worker.id() && !has_ended(task));
-        let containers = tasks.filter_map(|task| container(task.spec.as_deref()));
-        let used: Vec<_> =
-            containers.flat_map(|own| &own.secrets).map(|own| &own.secret_id).collect();
-        if let Some(secret) = worker.node().held().iter().find(|secret| !used.contains(secret)) {
+        let tasks = Vec::from_iter(tasks);
+        let is_used = |held: &str| {
+            tasks.iter().any(|task| {
+                let mut secrets =
+                    container(task.spec.as_deref()).into_iter().flat_map(|own| &own.secrets);
+                secrets.any(|own| is_it(held, &own.secret_id, &task.id))
+            })
+        };
+        if let Some(secret) = worker.node().held().iter().find(|secret| !is_used(secret)) {
             return Err(violation!("{} still has secret {secret}", machine.host.name));
         }
     }

@@ -98,12 +98,17 @@ fn may_be_replaced(
     // The next update may have superseded it within the same step.
     let was_wanted =
         |other: &Task| before.get_text::<Task>(&other.id).is_some_and(|old| is_wanted(old));
+    // Another node cannot prepare a task before this one has released its cluster volume.
+    let needs_its_volume = |other: &Task| {
+        !task.volumes.is_empty()
+            && other.status.as_ref().is_some_and(|status| status.err.contains("volume is in use"))
+    };
     let is_prepared = |other: &Task| {
         (&other.service_id, other.slot) == (&task.service_id, task.slot)
             && (task.slot > 0 || other.node_id == task.node_id)
             && other.id != task.id
             && (is_wanted(other) || was_wanted(other))
-            && state(other) >= TaskState::Ready
+            && (state(other) >= TaskState::Ready || needs_its_volume(other))
             && state(other) != TaskState::Rejected
     };
     let new = Task { spec: task_spec(service).cloned().map(Into::into), ..Task::default() };

@@ -10,9 +10,9 @@ use skep_objects::names::hostname;
 use skep_proto::{
     skep::{
         AbortCanariesRequest, CancelVolumeOperationsRequest, DeploymentRequest,
-        DeploymentRequestPart, DrainRequest, MoveVolumesRequest, PromoteCanariesRequest,
-        RebalanceRequest, ReleaseSlotsRequest, RestoreRevisionRequest, SnapshotVolumeRequest,
-        StartRunRequest, TransferLeadershipRequest, UnpinVolumeRequest,
+        DeploymentRequestPart, DetachVolumeRequest, DrainRequest, MoveVolumesRequest,
+        PromoteCanariesRequest, RebalanceRequest, ReleaseSlotsRequest, RestoreRevisionRequest,
+        SnapshotVolumeRequest, StartRunRequest, TransferLeadershipRequest, UnpinVolumeRequest,
         deployments_client::DeploymentsClient, local_volumes_client::LocalVolumesClient,
         moves_client::MovesClient, raft_admin_client::RaftAdminClient,
         workloads_client::WorkloadsClient,
@@ -60,6 +60,11 @@ pub enum Request {
     SnapshotVolume,
     CancelVolumeOperations,
     UnpinVolume(String),
+    CreateDriverSecret(Box<SecretSpec>),
+    CreateVolume(Box<VolumeSpec>),
+    UpdateVolume(Box<UpdateVolumeRequest>),
+    DetachVolume(DetachVolumeRequest),
+    RemoveVolume(String),
 }
 
 impl Call {
@@ -167,6 +172,21 @@ impl Request {
                         dry_run: false,
                     })
                     .await?;
+            }
+            Request::CreateDriverSecret(spec) => {
+                control.create_secret(CreateSecretRequest { spec: Some(*spec) }).await?;
+            }
+            Request::CreateVolume(spec) => {
+                control.create_volume(CreateVolumeRequest { spec: Some(*spec) }).await?;
+            }
+            Request::UpdateVolume(request) => {
+                control.update_volume(*request).await?;
+            }
+            Request::DetachVolume(request) => {
+                volumes.detach_volume(request).await?;
+            }
+            Request::RemoveVolume(volume_id) => {
+                control.remove_volume(RemoveVolumeRequest { volume_id, force: false }).await?;
             }
             Request::Promote(request) => {
                 workloads.promote_canaries(request).await?;

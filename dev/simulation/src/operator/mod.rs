@@ -2,6 +2,7 @@
 //! leaves to people.
 
 pub mod calls;
+pub mod cluster_volumes;
 pub mod features;
 pub mod ledger;
 mod members;
@@ -61,6 +62,8 @@ pub enum Operation {
     UseFeature,
     /// Move or export the volume, or add a service that uses it. Only histories about volumes do.
     UseVolume,
+    /// Add a service with a cluster volume, or change the availability of one.
+    UseClusterVolume,
 }
 
 impl Operation {
@@ -209,9 +212,10 @@ impl Operator {
         let mut calls = self.members.remove_stale_nodes(world, tables, self.phase == Phase::Repair);
         match self.phase {
             Phase::Setup => calls.extend(setup(tables, self.scenario, rng)),
-            Phase::Random { .. } => {}
+            Phase::Random { .. } => calls.extend(cluster_volumes::detach_from_lost(world, tables)),
             Phase::Repair => calls.extend(repairs(world, tables, self.number)),
             Phase::Cleanup => {
+                calls.extend(cluster_volumes::remove_unused(tables));
                 calls.extend(tables.all::<Service>().map(|service| Call::remove_service(service)))
             }
         }
@@ -239,6 +243,8 @@ fn setup(tables: &Tables, scenario: Scenario, rng: &mut StdRng) -> Vec<Call> {
         calls.extend(lacks::<Service>(tables, crate::world::load::SERVICE).then(create));
     } else if scenario == Scenario::Volumes {
         calls.extend(volumes::setup(tables, rng));
+    } else if scenario == Scenario::Plugins {
+        calls.extend(cluster_volumes::setup(tables));
     } else if scenario == Scenario::Faults && calls.is_empty() {
         let services = FIRST_SERVICES.into_iter().filter(|name| lacks::<Service>(tables, name));
         calls.extend(services.map(|name| workload::create(name, tables, rng)));
@@ -257,6 +263,7 @@ fn repairs(world: &World, tables: &Tables, revision: u32) -> Vec<Call> {
     let mut calls: Vec<Call> =
         workers.map(Arc::as_ref).filter(|node| !is_active(node)).map(activate).collect();
     calls.extend(volumes::repair(tables));
+    calls.extend(cluster_volumes::repairs(tables));
     for service in tables.all::<Service>() {
         if specs::is_failing(service.spec.as_ref().and_then(|spec| spec.task.as_deref())) {
             calls.push(Call::update_service("repair", service, |spec| {

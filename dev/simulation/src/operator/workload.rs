@@ -13,7 +13,7 @@ use skep_store::Tables;
 use super::{
     Operation,
     calls::{Call, Request},
-    features, specs, volumes,
+    cluster_volumes, features, specs, volumes,
 };
 use crate::plan::pick;
 
@@ -88,6 +88,7 @@ pub fn call(operation: Operation, number: u32, tables: &Tables, rng: &mut StdRng
         }
         Operation::UseFeature => features::random_call(tables, rng)?,
         Operation::UseVolume => volumes::random_call(number, tables, rng)?,
+        Operation::UseClusterVolume => cluster_volumes::random_call(tables, rng)?,
         Operation::Rebalance => Call::new("rebalance", Request::Rebalance),
         Operation::TransferLeadership => {
             Call::new("transfer leadership", Request::TransferLeadership)

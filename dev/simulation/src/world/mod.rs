@@ -9,6 +9,7 @@ pub mod disk;
 mod host;
 pub mod load;
 pub mod network;
+pub mod plugins;
 mod sockets;
 pub mod volumes;
 pub mod worker;
@@ -99,6 +100,7 @@ impl Machine {
 pub struct World {
     pub machines: Vec<Machine>,
     pub network: SharedNetwork,
+    pub plugin: plugins::UnreliablePlugin,
     now: Duration,
     is_busy: bool,
     /// The newest state that any manager has applied.
@@ -131,6 +133,10 @@ impl World {
         };
         let machines = (0..daemons + plan.workers).map(machine).collect();
         let mut world = World {
+            plugin: plugins::UnreliablePlugin {
+                storage: Default::default(),
+                fails_until: plan.duration,
+            },
             machines,
             network,
             now: Duration::ZERO,
@@ -213,7 +219,8 @@ impl World {
         }
         match &mut machine.program {
             Program::Daemon(process) => {
-                process.get_or_insert_with(|| DaemonProcess::start(&machine.host));
+                let process = process.get_or_insert_with(|| DaemonProcess::start(&machine.host));
+                process.daemon.config().engine.plugins.set(self.plugin.clone());
             }
             Program::Worker(process) => {
                 machine.host.enter(|| process.get().into_iter().for_each(Worker::start))

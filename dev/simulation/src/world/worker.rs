@@ -10,9 +10,11 @@ use skep_agent::{
 use skep_ca::JoinToken;
 use skep_host::net::Listener;
 use skep_objects::node::GOSSIP_PORT;
-use skep_proto::swarmkit::NodeDescription;
+use skep_proto::swarmkit::{NodeCsiInfo, NodeDescription};
 
-use super::{daemon::manager_addr, host::Host, load::Load, network::ip, volumes::Disk};
+use super::{
+    daemon::manager_addr, host::Host, load::Load, network::ip, plugins::PLUGIN, volumes::Disk,
+};
 
 /// The memory of each worker.
 pub const MEMORY_BYTES: i64 = 4 << 30;
@@ -71,6 +73,8 @@ fn describe(_: usize, hostname: &str) -> NodeDescription {
     let hostname = hostname.split('.').next().unwrap_or(hostname);
     let mut description =
         description::with_engine_plugins(description::described(hostname, 4, MEMORY_BYTES));
-    description.engine.get_or_insert_default().engine_version = "28.0.0".to_owned();
+    description.engine.get_or_insert_default().engine_version = "28.5.0".to_owned();
+    let (plugin_name, node_id) = (PLUGIN.into(), hostname.into());
+    description.csi_info.push(NodeCsiInfo { plugin_name, node_id, ..Default::default() });
     description
 }

@@ -147,6 +147,7 @@ rules! {
         PinVolume => admin().names::<skep::PinVolumeRequest>();
         UnpinVolume => admin().names::<skep::UnpinVolumeRequest>();
         RemoveLocalVolume => admin().names::<skep::RemoveLocalVolumeRequest>();
+        DetachVolume => admin().names::<skep::DetachVolumeRequest>();
         MoveVolumes => admin().names::<skep::MoveVolumesRequest>();
         SnapshotVolume => admin().names::<skep::SnapshotVolumeRequest>();
         ExportVolume => admin().names::<skep::ExportVolumeRequest>();

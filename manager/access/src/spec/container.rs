@@ -1,9 +1,7 @@
 //! The privileges of a container, its secrets and configs, and its log driver.
 
 use skep_objects::quote::bare;
-use skep_proto::swarmkit::{
-    Config, ContainerSpec, Driver, Privileges, Secret, config_reference::Target,
-};
+use skep_proto::swarmkit::{Config, ContainerSpec, Driver, Privileges, config_reference::Target};
 
 use super::{Checked, Checker, never};
 use crate::policy::{Exception, Feature, capability};
@@ -62,10 +60,7 @@ impl Checker<'_> {
         )?;
         let selects_devices = container.env.iter().any(|variable| variable.starts_with("NVIDIA_"));
         self.needs_feature(selects_devices, Feature::Devices, "a variable of NVIDIA's runtime")?;
-        container
-            .secrets
-            .iter()
-            .try_for_each(|secret| self.reference::<Secret>(&secret.secret_id))?;
+        container.secrets.iter().try_for_each(|secret| self.secret(&secret.secret_id))?;
         container.configs.iter().try_for_each(|config| {
             never(matches!(config.target, Some(Target::Runtime(_))), "a config for the runtime")?;
             self.reference::<Config>(&config.config_id)

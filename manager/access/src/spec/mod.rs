@@ -19,11 +19,12 @@ mod tests;
 
 use std::cell::RefCell;
 
-use skep_objects::{labels::STACK, quote::bare};
+use skep_objects::{labels::STACK, plugins, quote::bare};
 use skep_proto::{
     role_constraint::as_written,
     swarmkit::{
-        Annotations, ContainerSpec, Driver, NetworkSpec, Service, ServiceSpec, task_spec::Runtime,
+        Annotations, ContainerSpec, Driver, NetworkSpec, Secret, Service, ServiceSpec,
+        task_spec::Runtime,
     },
 };
 use skep_resources::ReadError;
@@ -175,8 +176,26 @@ impl<'c> Checker<'c> {
         self.verdict(
             kind,
             new,
-            self.annotations(old, new).and_then(|()| never(driver.is_some(), "a secret driver")),
+            self.annotations(old, new)
+                .and_then(|()| self.secret_driver(driver.map(|own| &*own.name))),
         )
+    }
+
+    /// Names and labels choose what a driver returns, so a stack needs an exception for it.
+    fn secret_driver(&self, driver: Option<&str>) -> Checked {
+        let Some(driver) = driver else { return Ok(()) };
+        self.needs(Exception::SecretDriver(plugins::short(driver).to_owned()), "a secret driver")
+    }
+
+    /// The driver also reads the name and the labels of the service.
+    fn secret(&self, id: &str) -> Checked {
+        self.reference::<Secret>(id)?;
+        let is_usable = |secret: &Secret| {
+            stack_of(secret) == Some(self.stack)
+                || self.policy.shares(Kind::Secret, name_of(secret))
+        };
+        let secret = self.tables.get_text::<Secret>(id).filter(|secret| is_usable(secret));
+        self.secret_driver(secret.and_then(|secret| plugins::secret_driver(secret)))
     }
 
     pub(crate) fn choice_of_node(&self, service: &str) -> Result<(), Refusal> {

@@ -1,11 +1,16 @@
 //! Mounts. Volumes have no owner, so their names decide.
 
-use skep_objects::{api_role, labels, quote::bare};
+use skep_objects::{
+    api_role,
+    cluster_volumes::{GROUP_PREFIX, group},
+    labels,
+    quote::bare,
+};
 use skep_proto::{
     pairing::is_docker_socket_mount,
-    swarmkit::{ContainerSpec, Mount, Service, ServiceSpec, mount::Type},
+    swarmkit::{ContainerSpec, Mount, Service, ServiceSpec, Volume, mount::Type},
 };
-use skep_store::Kind;
+use skep_store::{By, Kind};
 
 use super::{Checked, Checker, container_of, never};
 use crate::{policy::Exception, scope::stack_of};
@@ -46,9 +51,8 @@ impl Checker<'_> {
                     mount.tmpfs_options.as_ref().map_or(0, |options| options.size_bytes),
                     "a tmpfs",
                 ),
-                Ok(Type::Npipe | Type::Cluster) | Err(_) => {
-                    never(true, "a mount of a named pipe or a cluster volume")
-                }
+                Ok(Type::Cluster) => self.cluster_volume(&mount.source),
+                Ok(Type::Npipe) | Err(_) => never(true, "a mount of a named pipe"),
             }
         })
     }
@@ -61,6 +65,19 @@ impl Checker<'_> {
             mount.bind_options.is_some_and(|options| options.propagation != 0),
             "the propagation of mounts",
         )
+    }
+
+    /// Other stacks may use any volume of a group, whatever its name.
+    fn cluster_volume(&self, source: &str) -> Checked {
+        let is_foreign = |volume: &Volume| {
+            !group(volume).is_empty() || stack_of(volume).is_some_and(|stack| stack != self.stack)
+        };
+        let stored = self.tables.find_one::<Volume>(By::Name(source.to_owned()));
+        if source.starts_with(GROUP_PREFIX) || stored.is_some_and(|volume| is_foreign(volume)) {
+            let what = format!("cluster volume {}", bare(source));
+            return self.needs(Exception::Shared(Kind::Volume, source.to_owned()), &what);
+        }
+        self.volume(source)
     }
 
     fn volume(&self, name: &str) -> Checked {

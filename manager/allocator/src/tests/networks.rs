@@ -141,8 +141,8 @@ async fn a_network_that_cannot_be_had_says_why_and_goes_on_when_it_can() {
     running.create_tasks(vec![task("t-1", "web", &[]), task("t-2", "", &["odd"])]).await;
     let overlap = "network second: subnet 10.70.3.0/24 overlaps 10.70.0.0/16 of network n-first; choose another subnet";
     running.until("t-1", &format!("NEW {overlap}")).await;
-    let unknown = "network odd: the driver weave is not one that these managers give addresses for; use overlay, or one \
-                   that nodes set up by themselves (bridge, host, macvlan, ipvlan)";
+    let unknown = "network odd: the driver weave is not supported; use overlay, bridge, host, \
+        macvlan or ipvlan, or for a plugin with local scope 'docker network create --scope swarm'";
     running.until("t-2", &format!("NEW {unknown}")).await;
     let state = |name: &str| {
         let view = running.store.view();

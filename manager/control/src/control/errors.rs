@@ -6,7 +6,7 @@
 //! InvalidArgument, what the cluster's state does not allow is FailedPrecondition, and a stale
 //! version is Unknown with the text "update out of sequence".
 
-use skep_objects::quote::shown;
+use skep_objects::{cluster_volumes::EngineTooOld, quote::shown};
 use skep_raft_group::RaftGroupError;
 use skep_resources::{ReadError, RecordError};
 use skep_store::{Kind, Refusal, StoreError, UpdateError};
@@ -112,6 +112,12 @@ impl ControlError {
 
 impl From<ReadError> for ControlError {
     fn from(error: ReadError) -> ControlError {
+        ControlError::Precondition(error.to_string())
+    }
+}
+
+impl From<EngineTooOld> for ControlError {
+    fn from(error: EngineTooOld) -> ControlError {
         ControlError::Precondition(error.to_string())
     }
 }

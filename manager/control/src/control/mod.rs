@@ -34,6 +34,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rand::RngCore;
+use skep_plugins::Plugins;
 use skep_proto::{
     ids::Id,
     swarmkit::{Meta, Version},
@@ -75,6 +76,7 @@ struct Shared {
     rng: Arc<Mutex<Box<dyn RngCore + Send>>>,
     /// Queries that visit many objects.
     queries: QueryPool,
+    plugins: Plugins,
 }
 
 impl ControlService {
@@ -87,8 +89,24 @@ impl ControlService {
         rng: impl RngCore + Send + 'static,
     ) -> ControlService {
         let queries = QueryPool::new(store.clone(), group.clone(), QUERIES_MAX);
-        let shared = Shared { store, group, ca, rng: Arc::new(Mutex::new(Box::new(rng))), queries };
+        let shared = Shared {
+            store,
+            group,
+            ca,
+            rng: Arc::new(Mutex::new(Box::new(rng))),
+            queries,
+            plugins: Plugins::default(),
+        };
         ControlService { shared: Arc::new(shared), origin: None, author: Author::default() }
+    }
+
+    /// The same service, which accepts secrets of these drivers.
+    #[must_use]
+    pub fn with_plugins(self, plugins: Plugins) -> ControlService {
+        ControlService {
+            shared: Arc::new(Shared { plugins, ..Shared::clone(&self.shared) }),
+            ..self
+        }
     }
 
     /// The same service without read barriers. It reads on any manager and without a quorum, but

@@ -6,11 +6,15 @@
 
 use std::sync::Arc;
 
+use skep_objects::{
+    plugins::{PluginKind, secret_driver},
+    quote::bare,
+};
 use skep_proto::swarmkit::{Annotations, Config, ConfigSpec, Secret, SecretSpec, Version};
 use skep_store::{By, Object, Tx};
 
 use super::{
-    at_version,
+    ControlService, at_version,
     errors::ControlError,
     id_of, redact, usage,
     validate::{self, Checked},
@@ -33,6 +37,11 @@ pub trait Payload: Object {
     fn references(id: Self::Id) -> By;
     /// Whether lists include the object.
     fn is_listed(&self) -> bool;
+
+    /// The plugin that has the data.
+    fn driver(&self) -> Option<&str> {
+        None
+    }
     /// The object as replies contain it.
     fn redacted(self) -> Self;
 }
@@ -70,6 +79,10 @@ impl Payload for Secret {
 
     fn is_listed(&self) -> bool {
         !self.internal
+    }
+
+    fn driver(&self) -> Option<&str> {
+        secret_driver(self)
     }
 
     fn redacted(self) -> Secret {
@@ -120,6 +133,16 @@ impl Payload for Config {
 /// It needs no transaction, so that parsing a large template does not delay other writes.
 pub fn new<T: Payload>(id: String, spec: &Option<T::Spec>) -> Result<T, ControlError> {
     Ok(T::validated(id, spec)?)
+}
+
+/// Refuses a secret driver that the leader does not have, as stock managers do.
+async fn check_driver(control: &ControlService, driver: Option<&str>) -> Result<(), ControlError> {
+    let Some(driver) = driver else { return Ok(()) };
+    let found = control.shared.plugins.find(PluginKind::SecretProvider, driver).await;
+    found.map(drop).map_err(|why| {
+        let (driver, why) = (bare(driver), why.message());
+        ControlError::argument(format!("error during lookup of plugin {driver}: {why}"))
+    })
 }
 
 /// Replaces the labels of an object. The name in `spec` must be unchanged; data and drivers must be
@@ -214,6 +237,7 @@ macro_rules! rpcs {
                 request: swarmkit::$Create,
             ) -> Result<swarmkit::$Created, ControlError> {
                 let new: $Kind = super::new(control.new_id(), &request.spec)?;
+                super::check_driver(control, new.driver()).await?;
                 let created = control.write_checked(&request, |tx| Ok(tx.create(new)?)).await?;
                 Ok(swarmkit::$Created { $one: Some($Kind::clone(&created).redacted()) })
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use skep_objects::task::is_alive;
-use skep_proto::swarmkit::{Service, Task};
+use skep_proto::swarmkit::{Service, Task, Volume};
 use skep_store::{By, Object as _, Tables};
 
 /// As many users are named in a text; more would not help who reads it.
@@ -24,9 +24,12 @@ pub(super) fn following(tables: &Tables, reference: By) -> Option<String> {
     let stays = |task: &&Task| {
         task.service_id.is_empty() || tables.get_text::<Service>(&task.service_id).is_some()
     };
+    let volumes = listed(volumes(tables, &reference));
     let tasks = || listed(tasks(tables, reference).filter(stays).map(|task| task.id.clone()));
-    let (what, (count, names)) =
-        services.map(|found| ("service", found)).or_else(|| Some(("task", tasks()?)))?;
+    let (what, (count, names)) = services
+        .map(|found| ("service", found))
+        .or(volumes.map(|found| ("volume", found)))
+        .or_else(|| Some(("task", tasks()?)))?;
     let plural = if count > 1 { "s" } else { "" };
     Some(format!("the following {what}{plural}: {names}"))
 }
@@ -43,6 +46,16 @@ fn services(tables: &Tables, reference: By) -> impl Iterator<Item = &str> {
         let annotations = service.spec.as_ref().and_then(|spec| spec.annotations.as_ref());
         annotations.map_or(service.id.as_str(), |annotations| &annotations.name)
     })
+}
+
+/// The names of the cluster volumes whose plugin needs it.
+fn volumes(tables: &Tables, reference: &By) -> impl Iterator<Item = String> {
+    let is_it =
+        move |secret: &str| matches!(reference, By::ReferencedSecret(id) if id.as_str() == secret);
+    let users = tables.all::<Volume>().filter(move |volume| {
+        volume.spec.iter().flat_map(|spec| &spec.secrets).any(|own| is_it(&own.secret))
+    });
+    users.map(|volume| volume.name().unwrap_or_default().into_owned())
 }
 
 /// The living tasks that refer to it.

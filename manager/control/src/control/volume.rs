@@ -1,14 +1,20 @@
 //! Cluster volumes: what was asked for. Plugins make and publish them elsewhere.
 
-use skep_objects::quote::shown;
+use skep_objects::{
+    cluster_volumes::check_manager, node::desired_role, plugins::secret_driver, quote::shown,
+};
 use skep_proto::{
     ids::VolumeId,
+    skep::ClusterVolumeRecord,
     swarmkit::{
         CreateVolumeRequest, CreateVolumeResponse, GetVolumeRequest, GetVolumeResponse,
-        ListVolumesRequest, ListVolumesResponse, RemoveVolumeRequest, RemoveVolumeResponse, Secret,
-        UpdateVolumeRequest, UpdateVolumeResponse, Volume, VolumeSpec,
+        ListVolumesRequest, ListVolumesResponse, Node, NodeRole, RemoveVolumeRequest,
+        RemoveVolumeResponse, Secret, UpdateVolumeRequest, UpdateVolumeResponse, Volume,
+        VolumeSpec,
     },
 };
+use skep_resources::cluster_volumes as records;
+use skep_store::{By, Tables};
 
 use super::{
     ControlService, at_version,
@@ -50,30 +56,42 @@ pub(super) async fn create(
     control: &ControlService,
     request: CreateVolumeRequest,
 ) -> Result<CreateVolumeResponse, ControlError> {
-    let spec = validate::volume_spec(&request.spec)?;
-    let volume = Volume { id: control.new_id(), spec: Some(spec.clone()), ..Default::default() };
+    let (id, mut spec) = (control.new_id(), validate::volume_spec(&request.spec)?.clone());
     let volume = control
         .write(|tx| {
-            if let Some(missing) =
-                spec.secrets.iter().find(|s| tx.get_text::<Secret>(&s.secret).is_none())
-            {
-                return Err(ControlError::argument(format!(
-                    "volume: secret {} does not exist; name it by its id",
-                    shown(&missing.secret)
-                )));
+            let is_manager =
+                |node: &Node| [node.role(), desired_role(node)].contains(&NodeRole::Manager);
+            tx.all::<Node>()
+                .filter(|node| is_manager(node))
+                .try_for_each(|node| check_manager(node))?;
+            for reference in &mut spec.secrets {
+                reference.secret = secret_id(tx, &reference.secret)?;
             }
-            Ok(tx.create(volume)?)
+            Ok(tx.create(Volume { id, spec: Some(spec), ..Default::default() })?)
         })
         .await?;
     Ok(CreateVolumeResponse { volume: Some(Volume::clone(&volume)) })
 }
 
-/// Changes a volume's labels and availability; everything else is made once.
+/// Engines find the secrets of a volume only by their IDs.
+fn secret_id(tables: &Tables, given: &str) -> Result<String, ControlError> {
+    let refuse = |why| ControlError::argument(format!("volume: secret {} {why}", shown(given)));
+    let found =
+        tables.get_text::<Secret>(given).or_else(|| tables.find_one(By::Name(given.into())));
+    let secret = found.ok_or_else(|| refuse("does not exist"))?;
+    if secret_driver(secret).is_some() {
+        return Err(refuse("has a driver; use a secret with data"));
+    }
+    Ok(secret.id.clone())
+}
+
+/// Changes a volume's labels and availability. It clears the plugin's errors, so that failed calls
+/// are repeated.
 pub(super) async fn update(
     control: &ControlService,
     request: UpdateVolumeRequest,
 ) -> Result<UpdateVolumeResponse, ControlError> {
-    let spec = validate::volume_spec(&request.spec)?;
+    let spec = validate::volume_update(&request.spec)?;
     let volume = control
         .write(|tx| {
             let mut volume: Volume = at_version(tx, &request.volume_id, request.volume_version)?;
@@ -83,6 +101,9 @@ pub(super) async fn update(
                 ));
             }
             volume.spec = Some(spec.clone());
+            volume.publish_status.iter_mut().for_each(|status| status.message.clear());
+            skep_resources::delete_damaged::<ClusterVolumeRecord>(tx, &[&volume.id])?;
+            records::modify(tx, &volume.id, |record| record.error.clear())?;
             Ok(tx.update(volume)?)
         })
         .await?;
@@ -100,8 +121,8 @@ fn changes_allowed(own: Option<&VolumeSpec>, given: &VolumeSpec) -> bool {
     own.is_none_or(|own| fixed(own) == fixed(given))
 }
 
-/// Removes a volume that is not in use, or by force. One that a plugin has made is marked, and goes
-/// when the plugin has deleted it.
+/// Removes a volume that is not in use, or by force. One that a plugin may have made is marked, and
+/// goes when the plugin has deleted it.
 pub(super) async fn remove(
     control: &ControlService,
     request: RemoveVolumeRequest,
@@ -110,17 +131,20 @@ pub(super) async fn remove(
         .write(|tx| {
             let volume = wanted::<Volume>(tx, &request.volume_id)?;
             let id: VolumeId = id_of(&**volume)?;
-            if request.force || volume.volume_info.is_none() {
+            if request.force
+                || volume.volume_info.is_none() && !records::get(tx, &volume.id)?.is_requested
+            {
                 tx.remove::<Volume>(&id)?;
                 return Ok(());
             }
             if !volume.publish_status.is_empty() {
                 return Err(ControlError::Precondition(format!(
-                    "volume {id} is still in use on {} nodes; drain it first, or use force",
+                    "volume {id} is still in use on {} nodes; drain it first",
                     volume.publish_status.len()
                 )));
             }
             tx.modify::<Volume>(&id, |volume| volume.pending_delete = true)?;
+            records::modify(tx, id.as_str(), |record| record.error.clear())?;
             Ok(())
         })
         .await?;

@@ -3,6 +3,7 @@
 
 mod assignments;
 mod lost_nodes;
+mod plugins;
 mod reports;
 mod resumed;
 mod sessions;
@@ -52,6 +53,7 @@ impl Running {
         }
         let group = Arc::new(TestGroup::of(&["manager1", "manager2"]));
         let dispatcher = DispatcherService::new(DispatcherConfig {
+            plugins: Default::default(),
             store: store.clone(),
             group: group.clone(),
             node_id: "manager1".parse().unwrap(),

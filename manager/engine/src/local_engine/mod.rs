@@ -34,7 +34,7 @@ use tracing::warn;
 
 pub use self::pair::send as pair;
 use self::{follower::Follower, problem::Problem};
-use crate::containers;
+use crate::{containers, plugins::EnginePlugins};
 
 /// Interval for noticing that an engine was reset or joined another swarm.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
@@ -72,6 +72,7 @@ pub fn start(
     let engine = config.map(|config| Arc::new(PairedEngine::new(config)));
     if let Some(engine) = &engine {
         daemon.config().engine.set(engine.clone());
+        daemon.config().engine.plugins.set(EnginePlugins(Engine::new(&engine.config.socket)));
     }
     Box::pin(async move {
         match engine {

@@ -48,6 +48,8 @@ pub struct EngineHandle {
     engine: Arc<OnceLock<Arc<dyn LocalEngine>>>,
     /// Reports on the containers that mount a Docker socket.
     pub socket_mounts: SocketMounts,
+    /// The engine's plugins.
+    pub plugins: skep_plugins::Plugins,
 }
 
 impl EngineHandle {

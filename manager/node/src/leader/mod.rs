@@ -17,6 +17,7 @@ use skep_allocator::AllocatorStatus;
 use skep_ca::{Clock, SecurityConfig};
 use skep_control::random::RandomSource;
 use skep_dispatcher::{DispatcherConfig, DispatcherMetrics, DispatcherService};
+use skep_plugins::Plugins;
 use skep_proto::{
     ids::{ClusterId, NodeId},
     swarmkit::node_spec,
@@ -84,6 +85,8 @@ pub struct LeaderServices {
     pub https: skep_https::Https,
     /// Messages to chat rooms and webhooks.
     pub notifier: skep_notify::Notifier,
+    /// CSI plugins and secret drivers.
+    pub plugins: Plugins,
 }
 
 /// Runs the control loops. Returns only if one of them does, which is a bug, with its name.
@@ -109,6 +112,7 @@ impl LeaderServices {
         security: &SecurityConfig,
         clock: &Clock,
         random: &RandomSource,
+        plugins: &Plugins,
         stop: &CancellationToken,
     ) -> LeaderServices {
         let node_id = security.identity().node_id;
@@ -119,6 +123,7 @@ impl LeaderServices {
             clock: clock.clone(),
             seed: random.rng().next_u64(),
             metrics: DispatcherMetrics::default(),
+            plugins: plugins.clone(),
         });
         let authority = authority::Authority::new(
             store.clone(),
@@ -131,6 +136,7 @@ impl LeaderServices {
         LeaderServices {
             https: skep_https::Https::new(store.clone(), clock.clone(), Arc::new(links.clone())),
             notifier: skep_notify::Notifier::new(store.clone(), group.clone(), clock.clone()),
+            plugins: plugins.clone(),
             links,
             reports,
             dispatcher,

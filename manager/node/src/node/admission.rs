@@ -16,10 +16,14 @@ use futures::{
     future::{BoxFuture, join_all},
 };
 use skep_api::{ChannelPool, ManagerKind, RaftPort, knows_learners, manager_kind};
-use skep_objects::cluster;
-use skep_proto::raftpb;
+use skep_objects::{cluster, cluster_volumes::check_manager};
+use skep_proto::{
+    raftpb,
+    swarmkit::{Node, Volume},
+};
 use skep_raft::{Joined, Member, Membership, MembershipError, NodeHandle, RaftId, StepError};
-use skep_store::{Store, UpdateError};
+use skep_store::{Kind, Selector, Store, UpdateError};
+use tonic::Status;
 use tracing::info;
 
 use skep_control::raft_timing::{is_fast, slow_down};
@@ -27,6 +31,9 @@ use skep_control::raft_timing::{is_fast, slow_down};
 /// How long a manager that does not know learners waits for them to get their votes. Short enough
 /// for a stock manager, which gives up after 25 s.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a stock manager may take to report its version.
+const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 const COMPACTION_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -42,6 +49,26 @@ impl Admission {
     /// For this raft node and the cluster's objects; `pool` is the way to a joiner.
     pub fn new(raft: NodeHandle, store: Store, pool: ChannelPool) -> Admission {
         Admission { raft, store, pool }
+    }
+
+    /// Refuses an engine that would crash at the first cluster volume in the log.
+    async fn check_volumes(&self, node_id: &str, addr: &str) -> Result<(), Status> {
+        if self.store.view().count::<Volume>() == 0
+            || !matches!(manager_kind(&self.pool, addr).await, Ok(ManagerKind::Stock))
+        {
+            return Ok(());
+        }
+        // It reports its version in a session, which it opens while it joins.
+        let (_, mut nodes) = self.store.watch(Selector::kinds(&[Kind::Node]));
+        let described = || {
+            let node = self.store.view().get_text::<Node>(node_id).cloned();
+            node.filter(|node| node.description.is_some())
+        };
+        let reported = async { while described().is_none() && nodes.next().await.is_ok() {} };
+        let _ = tokio::time::timeout(DESCRIPTION_TIMEOUT, reported).await;
+        described()
+            .map_or(Ok(()), |node| check_manager(&node))
+            .map_err(|old| Status::failed_precondition(old.to_string()))
     }
 
     /// Makes the group one that the manager at `addr` can be a member of.
@@ -125,6 +152,14 @@ impl RaftPort for Admission {
 
     fn step(&self, message: raftpb::Message) -> Result<(), StepError> {
         self.raft.step(message)
+    }
+
+    fn check_joiner<'a>(
+        &'a self,
+        node_id: &'a str,
+        addr: &'a str,
+    ) -> BoxFuture<'a, Result<(), Status>> {
+        self.check_volumes(node_id, addr).boxed()
     }
 
     fn join(

@@ -131,6 +131,7 @@ pub fn control(context: &ManagerContext) -> ControlService {
         context.services.authority.ca_change(),
         context.random.rng(),
     )
+    .with_plugins(context.services.plugins.clone())
 }
 
 /// Collects the services that one listener offers.

@@ -18,6 +18,7 @@ use skep_store::Tables;
 use super::policy::{MovePolicy, ServiceMoves};
 use crate::{
     change::Change,
+    cluster_volumes::must_stop_first,
     nodes::is_unavailable,
     restart::node_of,
     slot::{Decision, SlotState},
@@ -143,7 +144,7 @@ impl SlotState<'_> {
         let mut new = self.new_task(rng);
         let labels = &mut new.annotations.get_or_insert_default().labels;
         labels.insert(MOVED_LABEL.to_owned(), planned.to_string());
-        if !MovePolicy::of(self.service).start_first {
+        if !MovePolicy::of(self.service).start_first || must_stop_first(self.tables, old) {
             // Workers prepare it and wait. Managers that do not know moves never start it.
             new.desired_state = TaskState::Preparing.into();
         }

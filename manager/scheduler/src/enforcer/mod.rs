@@ -10,7 +10,7 @@ mod tests;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use skep_objects::task::REJECTED_BY_CONSTRAINT_ENFORCER;
+use skep_objects::{task::REJECTED_BY_CONSTRAINT_ENFORCER, volumes::STOP_LABEL};
 use skep_proto::{
     ids::{NodeId, TaskId},
     swarmkit::{Node, Task, TaskState, TaskStatus},
@@ -108,6 +108,12 @@ fn reject(tx: &mut Tx, id: &TaskId, node: &Node) -> Result<(), StoreError> {
     }
     let timestamp = Some(tx.now());
     tx.modify::<Task>(id, |task| {
+        // A rejected task counts as ended, so its volume would be detached while it still runs.
+        if !task.volumes.is_empty() {
+            let labels = &mut task.annotations.get_or_insert_default().labels;
+            labels.insert(STOP_LABEL.to_owned(), "its constraints".to_owned());
+            return;
+        }
         // Of the last status only the container id is still useful.
         let runtime_status = task.status.take().and_then(|status| status.runtime_status);
         task.status = Some(TaskStatus {

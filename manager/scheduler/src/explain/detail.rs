@@ -41,8 +41,9 @@ pub fn detail(
             )
         }
         Filter::Ingress => "the node has no address in the ingress network".to_owned(),
-        Filter::Volumes => {
-            format!("the task needs the cluster volume {}", requirements.cluster_volumes.join(", "))
+        Filter::Volumes | Filter::VolumeUse => {
+            let chosen = state.nodes.volumes.choose(&requirements.cluster_volumes, node);
+            chosen.err().map(|why| why.to_string()).unwrap_or_default()
         }
     }
 }

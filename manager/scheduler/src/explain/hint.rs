@@ -69,10 +69,8 @@ pub fn hint(
             requirements.max_replicas
         ),
         Filter::Ingress => "the ingress network is full: free addresses or replace it (`skep doctor` has the steps)".to_owned(),
-        Filter::Volumes => {
-            "cluster volumes are not supported yet: use a volume plugin that the nodes have"
-                .to_owned()
-        }
+        Filter::Volumes => "check the volume with `skep volume ls`, and its plugin".to_owned(),
+        Filter::VolumeUse => "`skep volume ls` shows which nodes and services have it".to_owned(),
     }
 }
 

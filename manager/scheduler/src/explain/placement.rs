@@ -26,8 +26,9 @@ pub fn explain_placement(
     let mut failing: Vec<(NodeIndex, &NodeInfo, Vec<Filter>)> = Vec::new();
     for (index, node) in &nodes {
         let of_service = state.of_service(spec.service, *index);
-        let fails =
-            Filter::ALL.into_iter().filter(|f| !f.passes(&spec.requirements, node, of_service));
+        let fails = Filter::ALL
+            .into_iter()
+            .filter(|f| !f.passes(&spec.requirements, node, of_service, &state.nodes.volumes));
         let fails: Vec<Filter> = fails.collect();
         failures.add(fails.first().copied());
         if !fails.is_empty() {

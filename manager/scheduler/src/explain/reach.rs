@@ -6,7 +6,9 @@ use crate::{filter::Filter, nodes::NodeInfo, requirements::GroupSpec, state::Sch
 /// Which constraints exclude nodes. `None` if every node meets them.
 pub fn excluded_by_constraints(state: &SchedulerState, spec: &GroupSpec) -> Option<String> {
     let nodes: Vec<&NodeInfo> = state.nodes().iter().map(|(_, node)| node).collect();
-    let meets = |node: &&&NodeInfo| Filter::Constraints.passes(&spec.requirements, node, 0);
+    let meets = |node: &&&NodeInfo| {
+        Filter::Constraints.passes(&spec.requirements, node, 0, &state.nodes.volumes)
+    };
     let left = nodes.iter().filter(meets).count();
     if left == nodes.len() {
         return None;

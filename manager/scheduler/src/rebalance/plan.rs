@@ -130,7 +130,7 @@ impl<'a, const PARTS: usize> Builder<'a, PARTS> {
             }
             let movable = service.tasks.get(&index).map_or(0, Vec::len);
             let home = i64::from(here);
-            let suitable = static_failure(requirements, node).is_none()
+            let suitable = static_failure(requirements, node, &state.nodes.volumes).is_none()
                 && requirements.cluster_volumes.is_empty();
             let max = match (suitable, requirements.max_replicas) {
                 (false, _) => home,

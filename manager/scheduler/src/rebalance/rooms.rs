@@ -53,7 +53,9 @@ impl Rooms {
         let filters = [Filter::Resources, Filter::HostPorts];
         let node = self.state.nodes().get(needed.node);
         node.is_some_and(|node| {
-            filters.iter().all(|filter| filter.passes(&needed.requirements, node, 0))
+            filters.iter().all(|filter| {
+                filter.passes(&needed.requirements, node, 0, &self.state.nodes.volumes)
+            })
         })
     }
 

@@ -233,6 +233,7 @@ fn rejected_only_by(filter: Filter) -> (Node, Vec<Task>, Task) {
             let limited = |task| with_placement(task, |placement| placement.max_replicas = 1);
             (node("n"), on_node(limited(super::task("web.2"))), limited(task))
         }
+        Filter::VolumeUse => (with_csi(node("n1")), Vec::new(), mounting(task, &["busy"])),
         Filter::Ingress => (node("n"), Vec::new(), Task { networks: ingress(), ..task }),
         Filter::Volumes => {
             let volume = Mount { r#type: 4, source: "data".into(), ..Default::default() };
@@ -246,6 +247,7 @@ fn the_scheduler_applies_every_filter() {
     for filter in Filter::ALL {
         let (node, running, task) = rejected_only_by(filter);
         let mut cluster = Cluster::of([node]);
+        cluster.put_volume(volumes::attached_to("busy", "n2"));
         running.into_iter().for_each(|task| cluster.put(task));
         cluster.put(task);
         let expected = format!("web.1 waits: no suitable node ({})", filter.status_text(1));

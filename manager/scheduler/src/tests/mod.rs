@@ -7,6 +7,7 @@ mod resources;
 mod sharing;
 mod spreading;
 mod store;
+mod volumes;
 mod waiting;
 
 use std::{

@@ -7,15 +7,15 @@ use parking_lot::Mutex;
 use rand::{Rng as _, rngs::StdRng};
 use skep_control::query::QueryPool;
 use skep_proto::skep::{
-    CancelVolumeOperationsRequest, ExportVolumeRequest, ExportVolumeResponse, ImportVolumeRequest,
-    ListLocalVolumesRequest, ListLocalVolumesResponse, ListVolumeOperationsRequest,
-    MoveVolumesRequest, PinVolumeRequest, RemoveLocalVolumeRequest, SnapshotVolumeRequest,
-    UnpinVolumeRequest, UploadVolumeRequest, UploadVolumeResponse, VolumeChange, VolumeOperations,
-    local_volumes_server::LocalVolumes,
+    CancelVolumeOperationsRequest, DetachVolumeRequest, ExportVolumeRequest, ExportVolumeResponse,
+    ImportVolumeRequest, ListLocalVolumesRequest, ListLocalVolumesResponse,
+    ListVolumeOperationsRequest, MoveVolumesRequest, PinVolumeRequest, RemoveLocalVolumeRequest,
+    SnapshotVolumeRequest, UnpinVolumeRequest, UploadVolumeRequest, UploadVolumeResponse,
+    VolumeChange, VolumeOperations, local_volumes_server::LocalVolumes,
 };
 use skep_raft_group::RaftGroup;
 use skep_resources::volumes::operations;
-use skep_store::Tx;
+use skep_store::{Tx, UpdateError};
 use skep_volumes::{VolumeError, Volumes, cancel, listing, pins};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -62,8 +62,11 @@ impl LocalVolumes for VolumesService {
             .run(move |view| {
                 let mut volumes = listing::all(&view, &samples);
                 volumes.retain(|volume| names.is_empty() || names.contains(&volume.name));
+                let mut cluster_volumes = skep_csi::listing::all(&view);
+                cluster_volumes.retain(|volume| names.is_empty() || names.contains(&volume.name));
                 Ok(ListLocalVolumesResponse {
                     volumes,
+                    cluster_volumes,
                     warnings: listing::warnings(&view, &samples),
                 })
             })
@@ -77,6 +80,14 @@ impl LocalVolumes for VolumesService {
 
     async fn unpin_volume(&self, request: Request<UnpinVolumeRequest>) -> Reply<VolumeChange> {
         self.write(|tx| pins::unpin(tx, request.get_ref())).await
+    }
+
+    async fn detach_volume(&self, request: Request<DetachVolumeRequest>) -> Reply<VolumeChange> {
+        match self.volumes.store.update(|tx| skep_csi::detach(tx, request.get_ref())).await {
+            Ok(change) => Ok(Response::new(change)),
+            Err(UpdateError::Aborted(error)) => Err(error.into()),
+            Err(error) => Err(Status::aborted(error.to_string())),
+        }
     }
 
     async fn remove_local_volume(

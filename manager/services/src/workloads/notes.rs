@@ -98,6 +98,7 @@ fn of_spec(tables: &Tables, service: &Service, now: SystemTime) -> Vec<String> {
     let Some(spec) = &service.spec else { return Vec::new() };
     let mut notes = warnings(tables, &DataWarnings::new(tables, [spec]), spec);
     notes.extend(skep_volumes::listing::notes(tables, service));
+    notes.extend(skep_csi::listing::notes(tables, service));
     if is_sticky(tables, service) {
         let records = skep_resources::sticky::list(tables, names::service(service));
         let kept = records.iter().flatten().filter(|record| !record.node_id.is_empty());

@@ -14,6 +14,7 @@ mod images;
 mod machine;
 mod new_swarm;
 mod pairs;
+mod plugins;
 mod shell;
 mod shop;
 mod shop_takeover;

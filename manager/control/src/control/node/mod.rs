@@ -5,12 +5,13 @@ mod remove;
 
 use std::collections::{BTreeMap, HashMap};
 
+use skep_objects::cluster_volumes::check_manager;
 use skep_objects::node::desired_role;
 use skep_proto::{
     pairing,
     swarmkit::{
         GetNodeRequest, GetNodeResponse, ListNodesRequest, ListNodesResponse, ManagerStatus, Node,
-        NodeRole, UpdateNodeRequest, UpdateNodeResponse, raft_member_status::Reachability,
+        NodeRole, UpdateNodeRequest, UpdateNodeResponse, Volume, raft_member_status::Reachability,
     },
 };
 use skep_raft_group::{MemberState, RaftGroup, RaftGroupError};
@@ -78,7 +79,9 @@ pub(super) async fn update(
                 (NodeRole::Manager, NodeRole::Worker) => {
                     demotable(tx, &*control.shared.group, &node.id)?
                 }
-                (NodeRole::Worker, NodeRole::Manager) => promotable(&*control.shared.group, &node)?,
+                (NodeRole::Worker, NodeRole::Manager) => {
+                    promotable(tx, &*control.shared.group, &node)?
+                }
                 _ => {}
             }
             let mut spec = spec.clone();
@@ -95,7 +98,10 @@ fn engine_labels(node: &Node) -> Option<&BTreeMap<String, String>> {
     node.description.as_ref()?.engine.as_ref().map(|engine| &engine.labels)
 }
 
-fn promotable(group: &dyn RaftGroup, node: &Node) -> Result<(), ControlError> {
+fn promotable(tables: &Tables, group: &dyn RaftGroup, node: &Node) -> Result<(), ControlError> {
+    if tables.count::<Volume>() > 0 {
+        check_manager(node)?;
+    }
     let Some(daemon) = pairing::label(node, pairing::DAEMON_LABEL) else { return Ok(()) };
     let daemon = group.members().into_iter().find(|member| member.node_id == daemon);
     if let Some(conflict) = daemon.and_then(|daemon| pairing::port_conflict(node, &daemon.addr)) {

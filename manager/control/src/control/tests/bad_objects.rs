@@ -53,7 +53,7 @@ async fn secrets() {
         (Some(data(3 << 20)), (Bad, size)),
         (
             Some(SecretSpec { driver: driver("vault"), ..spec() }),
-            (Bad, "secret drivers are not supported; create the secret with its data"),
+            (Bad, "a secret with a driver has no data"),
         ),
         (
             Some(SecretSpec { driver: driver(""), ..spec() }),

@@ -1,9 +1,9 @@
 //! Volumes.
 
 use skep_proto::swarmkit::{
-    CreateVolumeRequest, Driver, GetVolumeRequest, ListVolumesRequest, RemoveVolumeRequest, Secret,
-    SecretSpec, UpdateVolumeRequest, Volume, VolumeAccessMode, VolumeInfo, VolumePublishStatus,
-    VolumeSecret, VolumeSpec,
+    CreateVolumeRequest, Driver, GetVolumeRequest, ListVolumesRequest, RemoveSecretRequest,
+    RemoveVolumeRequest, Secret, SecretSpec, UpdateVolumeRequest, Volume, VolumeAccessMode,
+    VolumeInfo, VolumePublishStatus, VolumeSecret, VolumeSpec,
     list_volumes_request::Filters,
     volume_access_mode::{AccessType, BlockVolume},
 };
@@ -68,11 +68,15 @@ async fn the_secrets_of_a_volume_exist() {
     };
     assert_eq!(
         refused!(h, create_volume, with_secret()),
-        says(Code::InvalidArgument, "volume: secret \"s\" does not exist; name it by its id")
+        says(Code::InvalidArgument, "volume: secret \"s\" does not exist")
     );
     let secret = SecretSpec { annotations: named("s"), ..Default::default() };
-    h.put(Secret { id: "s".into(), spec: Some(secret), ..Default::default() }).await;
-    done!(h, create_volume, with_secret());
+    h.put(Secret { id: "id".into(), spec: Some(secret), ..Default::default() }).await;
+    let volume = done!(h, create_volume, with_secret()).volume.unwrap();
+    assert_eq!(volume.spec.unwrap().secrets[0].secret, "id");
+    let in_use = "secret 's' is in use by the following volume: a; update or remove these first";
+    let request = RemoveSecretRequest { secret_id: "id".into() };
+    assert_eq!(refused!(h, remove_secret, request), says(Code::InvalidArgument, in_use));
 }
 
 #[tokio::test]
@@ -114,10 +118,7 @@ async fn a_volume_in_use_stays_unless_forced() {
     h.put(Volume { volume_info: None, ..made("new", 0) }).await;
     assert_eq!(
         refused!(h, remove_volume, remove("used", false)),
-        says(
-            Code::FailedPrecondition,
-            "volume used is still in use on 2 nodes; drain it first, or use force"
-        )
+        says(Code::FailedPrecondition, "volume used is still in use on 2 nodes; drain it first")
     );
     done!(h, remove_volume, remove("idle", false));
     assert!(h.get::<Volume>("idle").unwrap().pending_delete, "until its plugin has deleted it");

@@ -31,7 +31,7 @@ pub use network::network_spec;
 pub use node::node_spec;
 pub use secret::{config_labels, config_spec, secret_labels, secret_spec};
 pub use service::service_spec;
-pub use volume::volume_spec;
+pub use volume::{volume_spec, volume_update};
 
 use prost::Message;
 

@@ -58,7 +58,8 @@ pub fn network_spec(spec: &Option<NetworkSpec>) -> Checked<&NetworkSpec> {
         let ipam_driver = ipam.driver.as_ref().map_or("", |driver| &driver.name);
         // SwarmKit's words: it looks for a plugin of that name.
         ensure(matches!(ipam_driver, "" | "default"), || {
-            format!("error during lookup of plugin {}", shown(ipam_driver))
+            let why = "IPAM plugins are not supported; use the default driver";
+            format!("error during lookup of plugin {}: {why}", shown(ipam_driver))
         })?;
         ipam.configs.iter().try_for_each(ipam_config)?;
         apart(&ipam.configs)?;

@@ -1,5 +1,6 @@
 //! Secrets and configs: data under a name.
 
+use skep_objects::plugins::SECRET_BYTES;
 use skep_proto::swarmkit::{ConfigSpec, SecretSpec};
 
 use super::{
@@ -9,8 +10,6 @@ use super::{
     template::expandable_payload,
 };
 
-/// Secrets are smaller than this.
-const SECRET_BYTES: usize = 500 * 1024;
 /// Configs are smaller than this.
 const CONFIG_BYTES: usize = 1000 * 1024;
 
@@ -20,9 +19,12 @@ pub fn secret_spec(spec: &Option<SecretSpec>) -> Checked<&SecretSpec> {
     file_name(&spec.annotations, "secret")?;
     driver(spec.driver.as_ref(), "secret")?;
     driver(spec.templating.as_ref(), "templating of a secret")?;
-    ensure(spec.driver.is_none(), || {
-        "secret drivers are not supported; create the secret with its data".into()
-    })?;
+    if spec.driver.is_some() {
+        ensure(spec.data.is_empty(), || {
+            "a secret with a driver has no data; leave that out".into()
+        })?;
+        return Ok(spec);
+    }
     size(spec.data.len(), SECRET_BYTES, "secret")?;
     expandable_payload(&spec.data, spec.templating.as_ref(), "secret")?;
     Ok(spec)
@@ -77,11 +79,7 @@ mod tests {
         for (len, driver, expected) in [
             (1, None, "ok"),
             (511_999, None, "ok"),
-            (
-                0,
-                driver("vault"),
-                "secret drivers are not supported; create the secret with its data",
-            ),
+            (0, driver("vault"), "ok"),
             (0, None, "secret data must be larger than 0 and less than 512000 bytes, this has 0"),
             (
                 512_000,

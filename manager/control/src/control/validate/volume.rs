@@ -9,21 +9,37 @@ use skep_proto::swarmkit::{
     volume_spec::VolumeAvailability,
 };
 
-use super::{Checked, annotations::dns_name, at_most, ensure, known, required};
+use super::{
+    Checked,
+    annotations::{file_name, unnamed},
+    at_most, ensure, known, required,
+};
 
 /// The longest spec of a volume: what a plugin needs to make it, not data.
 const VOLUME_BYTES_MAX: usize = 256 * 1024;
 
-/// The spec of a volume.
+/// The spec in an update. Only what can change is checked: stock managers have accepted more.
+pub fn volume_update(spec: &Option<VolumeSpec>) -> Checked<&VolumeSpec> {
+    let spec = required(spec, "the volume's spec")?;
+    unnamed(spec.annotations.as_ref(), "volume")?;
+    at_most(spec, VOLUME_BYTES_MAX, "the volume's spec")?;
+    known::<VolumeAvailability>(spec.availability, "volume availability")?;
+    Ok(spec)
+}
+
+/// The spec of a new volume.
 pub fn volume_spec(spec: &Option<VolumeSpec>) -> Checked<&VolumeSpec> {
     let spec = required(spec, "the volume's spec")?;
-    dns_name(&spec.annotations, "volume")?;
+    file_name(&spec.annotations, "volume")?;
     at_most(spec, VOLUME_BYTES_MAX, "the volume's spec")?;
     let driver = required(&spec.driver, "volume: the driver")?;
     ensure(!driver.name.is_empty(), || "volume: the driver must have a name".into())?;
     let access = required(&spec.access_mode, "volume: the access mode")?;
-    known::<Scope>(access.scope, "volume scope")?;
-    known::<Sharing>(access.sharing, "volume sharing")?;
+    let scope = known::<Scope>(access.scope, "volume scope")?;
+    let sharing = known::<Sharing>(access.sharing, "volume sharing")?;
+    ensure((scope, sharing) != (Scope::MultiNode, Sharing::None), || {
+        "volume: the scope multi needs the sharing readonly, onewriter or all".into()
+    })?;
     required(&access.access_type, "volume: the access type (block or mount)")?;
     known::<VolumeAvailability>(spec.availability, "volume availability")?;
     let mut keys = HashSet::new();

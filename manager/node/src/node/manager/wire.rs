@@ -169,7 +169,9 @@ impl Frontend {
             tokio::spawn(stop.clone().run_until_cancelled_owned(port.run()));
         }
         let admin = RaftAdminService::new(raft.clone(), store.clone(), pool.clone());
-        let services = LeaderServices::new(&store, &group, &security, &clock, &random, &stop);
+        let plugins = &self.reporter.engine.plugins;
+        let services =
+            LeaderServices::new(&store, &group, &security, &clock, &random, plugins, &stop);
         let history = skep_usage::History::default();
         let recording =
             history.clone().record(store.clone(), services.reports.clone(), clock.clone());

@@ -6,6 +6,7 @@ use skep_input::duration::duration_text;
 use skep_objects::{
     cron::is_scheduled,
     names,
+    plugins::driver_secrets,
     settings::ServiceSettings,
     task::{self, is_wanted},
 };
@@ -69,10 +70,21 @@ fn of_state(tables: &Tables, task: &Task) -> Reason {
             err => Reason::of(format!("its networks or ports cannot be allocated: {err}")),
         },
         TaskState::Pending => Reason::of("it waits for a node"),
+        TaskState::Assigned if !err.is_empty() => Reason::of(err),
+        TaskState::Assigned if !task.volumes.is_empty() => {
+            Reason::of("its cluster volume is being attached to its node")
+        }
+        TaskState::Assigned if !driver_secrets(tables, task).is_empty() => {
+            Reason::of("a secret driver is being asked for its secret")
+        }
         TaskState::Assigned => Reason::of(
             "its node has not accepted it yet; if this lasts, check the engine on the node",
         ),
         TaskState::Accepted => Reason::of("its node accepted it and will prepare it"),
+        TaskState::Preparing if !task.volumes.is_empty() => Reason::with(
+            "its node is mounting its cluster volume, or pulling its image",
+            "if this takes long, the log of the engine on its node has the plugin's error",
+        ),
         TaskState::Preparing => match image(task) {
             Some(image) => Reason::with(
                 format!("its node is pulling the image {image}"),

@@ -1,0 +1,79 @@
+//! `skep volume detach`.
+
+use std::time::Duration;
+
+use skep_ctl_base::{
+    connect::Connection,
+    errors::{Failure, one_line},
+    name_arg::NameArg,
+    resolve::resolve_node,
+    session::Session,
+};
+use skep_proto::{
+    skep::DetachVolumeRequest,
+    swarmkit::{
+        ListVolumesRequest, VolumePublishStatus, list_volumes_request::Filters,
+        volume_publish_status::State,
+    },
+};
+use tokio::time::{Instant, sleep};
+
+use super::pin::print;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Take a cluster volume from a node that is down, so that another node can have it
+///
+/// Make sure that the machine is off. If its containers still run, they can damage the data.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  skep volume detach --node node-2 shop_db")]
+pub struct Detach {
+    /// Node that has the volume
+    #[arg(long, value_name = "NODE", add = NameArg::NODE)]
+    node: String,
+    /// Do not call the plugin, because you have detached it in the storage system
+    #[arg(long)]
+    forget: bool,
+    /// Name of the cluster volume
+    volume: String,
+}
+
+impl Detach {
+    pub(super) async fn run(self, mut session: Session) -> Result<(), Failure> {
+        let (Detach { node, forget, volume }, connection) = (self, &session.connection);
+        let node_id = match resolve_node(connection, &node).await {
+            // A removed node is listed by its ID.
+            Err(Failure::NotFound { .. }) => node,
+            found => found?.id,
+        };
+        let request = DetachVolumeRequest { name: volume.clone(), node_id, forget };
+        let reply = connection.volumes().detach_volume(connection.request(request.clone())).await;
+        let change = reply.map_err(Failure::call(format!("detach {volume}")))?;
+
+        let started = Instant::now();
+        while let Some(status) = pending(connection, &request).await? {
+            if started.elapsed() > connection.timeout() {
+                let cause = Some(&*status.message).filter(|text| !text.is_empty());
+                let cause = one_line(cause.unwrap_or("the plugin has not answered"));
+                let what = format!("is not detached yet: {cause}; see 'skep volume ls'");
+                return Err(Failure::Rollout(format!("{volume} {what}")));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        let done = if forget { "forgotten on" } else { "detached from" };
+        print(&mut session, &volume, false, done, change.get_ref())
+    }
+}
+
+/// The state of the volume on the node, until the plugin has detached it.
+async fn pending(
+    connection: &Connection,
+    asked: &DetachVolumeRequest,
+) -> Result<Option<VolumePublishStatus>, Failure> {
+    let filters = Some(Filters { names: vec![asked.name.clone()], ..Default::default() });
+    let reply =
+        connection.control().list_volumes(connection.request(ListVolumesRequest { filters })).await;
+    let volumes = reply.map_err(Failure::call("wait for the plugin"))?.into_inner().volumes;
+    let mut statuses = volumes.into_iter().flat_map(|volume| volume.publish_status);
+    Ok(statuses.find(|own| own.node_id == asked.node_id && own.state() == State::PendingUnpublish))
+}

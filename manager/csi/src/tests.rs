@@ -1,0 +1,297 @@
+//! The controller with the real store and scheduler, in virtual time. The test acts as the nodes.
+
+use std::{sync::Arc, time::Duration};
+
+use skep_objects::volumes::must_stop;
+use skep_plugins::Plugins;
+use skep_proto::{
+    ids::Id,
+    skep::DetachVolumeRequest,
+    swarmkit::{
+        Annotations, Node, Resource, Secret, SecretSpec, Task, TaskState, Volume,
+        VolumePublishStatus, VolumeSecret,
+        volume_access_mode::{Scope, Sharing},
+        volume_publish_status::State::{self, *},
+        volume_spec::VolumeAvailability,
+    },
+};
+use skep_raft_group::testing::TestGroup;
+use skep_scheduler::testing::*;
+use skep_store::{
+    Object, Store,
+    solo::{Solo, lead_alone},
+};
+use skep_test_storage::Storage;
+use tokio::{task::JoinSet, time::sleep};
+use tonic::Status;
+
+use crate::{
+    detach, listing,
+    messages::{CREATE, DELETE, PUBLISH, UNPUBLISH},
+};
+
+/// Shorter than the timeout of a call.
+const SETTLE: Duration = Duration::from_secs(5);
+const HOUR: Duration = Duration::from_secs(3600);
+
+struct Swarm {
+    store: Store,
+    storage: Storage,
+    group: Arc<TestGroup>,
+    loops: JoinSet<()>,
+    _solo: Solo,
+}
+
+impl Drop for Swarm {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            assert_eq!(self.storage.state().violations, [""; 0]);
+        }
+    }
+}
+
+fn new_volume(name: &str) -> Volume {
+    Volume { volume_info: None, ..volume(name, Scope::SingleNode, Sharing::None) }
+}
+
+impl Swarm {
+    async fn new() -> Swarm {
+        let (store, group) = (Store::system(), Arc::new(TestGroup::of(&["manager"])));
+        let mut swarm = Swarm {
+            _solo: lead_alone(&store),
+            store,
+            group,
+            storage: Storage::default(),
+            loops: JoinSet::new(),
+        };
+        swarm.new_leader().await;
+        swarm.create(with_csi(node("n1"))).await;
+        swarm.create(with_csi(node("n2"))).await;
+        swarm
+    }
+
+    /// With the volume `data`, and the task `old.1` that has it on `n1`.
+    async fn with_user() -> Swarm {
+        let swarm = Swarm::new().await;
+        swarm.create(new_volume("data")).await;
+        swarm.start("old.1", "n1").await;
+        swarm
+    }
+
+    async fn new_leader(&mut self) {
+        self.loops.shutdown().await;
+        let plugins = Plugins::default();
+        plugins.set(self.storage.clone());
+        self.loops.spawn(crate::run(self.store.clone(), self.group.clone(), plugins));
+        self.loops.spawn(skep_scheduler::run(self.store.clone(), skep_ca::Clock::system()));
+        sleep(SETTLE).await;
+    }
+
+    async fn create(&self, object: impl Object) {
+        self.store.update(|tx| tx.create(object)).await.unwrap();
+        sleep(SETTLE).await;
+    }
+
+    async fn change<T: Object>(&self, id: &str, change: impl FnOnce(&mut T)) {
+        let id = id.parse::<Id>().unwrap().into();
+        self.store.update(|tx| tx.modify::<T>(&id, change)).await.unwrap();
+        sleep(SETTLE).await;
+    }
+
+    async fn start(&self, name: &str, node: &str) {
+        self.create(constrained(mounting(task(name), &["data"]), &[&format!("node.id=={node}")]))
+            .await;
+    }
+
+    async fn end(&self, task: &str) {
+        self.change::<Task>(task, |own| {
+            own.status.get_or_insert_default().set_state(TaskState::Shutdown)
+        })
+        .await;
+    }
+
+    async fn unmount(&self) {
+        assert_eq!(self.get::<Volume>("data").publish_status[0].state(), PendingNodeUnpublish);
+        self.change::<Volume>("data", |own| own.publish_status[0].set_state(PendingUnpublish))
+            .await;
+    }
+
+    fn get<T: Object>(&self, id: &str) -> Arc<T> {
+        self.store.view().get_text::<T>(id).unwrap().clone()
+    }
+
+    fn problem(&self) -> String {
+        listing::problem(&self.store.view(), &self.get("data")).unwrap_or_default()
+    }
+
+    #[track_caller]
+    fn expect(&self, expected: &[(&str, State)]) {
+        let volume = self.get::<Volume>("data");
+        assert_eq!(
+            Vec::from_iter(volume.publish_status.iter().map(|own| (&*own.node_id, own.state()))),
+            expected
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_second_node_waits_until_the_first_has_released_the_volume() {
+    let swarm = Swarm::with_user().await;
+    swarm.start("new.1", "n2").await;
+    swarm.end("old.1").await;
+    sleep(HOUR).await;
+    swarm.expect(&[("n1", PendingNodeUnpublish)]);
+    swarm.unmount().await;
+    swarm.expect(&[("n2", Published)]);
+    assert_eq!(swarm.get::<Task>("new.1").volumes[0].id, "data");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_node_that_a_stock_leader_has_asked_for_waits_too() {
+    let swarm = Swarm::with_user().await;
+    let volumes = swarm.get::<Task>("old.1").volumes.clone();
+    swarm.create(Task { volumes, ..on(task("new.1"), "n2", TaskState::Preparing) }).await;
+    let second = VolumePublishStatus { node_id: "n2".into(), ..Default::default() };
+    swarm.change::<Volume>("data", |own| own.publish_status.push(second)).await;
+    swarm.expect(&[("n1", Published), ("n2", PendingPublish)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_repeats_the_open_call() {
+    for call in [CREATE, PUBLISH, UNPUBLISH, DELETE] {
+        let mut swarm = Swarm::new().await;
+        swarm.storage.state().hangs_at = Some(call);
+        swarm.create(new_volume("data")).await;
+        swarm.start("old.1", "n1").await;
+        swarm.new_leader().await;
+        assert_eq!(swarm.get::<Volume>("data").publish_status[0].publish_context["node"], "csi-n1");
+        swarm.end("old.1").await;
+        swarm.unmount().await;
+        swarm.change::<Volume>("data", |own| own.pending_delete = true).await;
+        swarm.new_leader().await;
+        let (view, state) = (swarm.store.view(), swarm.storage.state());
+        assert_eq!((state.count(call), state.calls.len()), (2, 5), "{call}");
+        assert_eq!([view.count::<Volume>(), view.count::<Resource>(), state.disks.len()], [0; 3]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_without_a_quorum_makes_no_call() {
+    let swarm = Swarm::new().await;
+    swarm.group.set_leads(false);
+    swarm.create(new_volume("data")).await;
+    assert_eq!(swarm.storage.state().calls, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_node_keeps_the_volume_until_the_operator_detaches_it() {
+    let swarm = Swarm::with_user().await;
+    let request = DetachVolumeRequest { name: "data".into(), node_id: "n1".into(), forget: false };
+    let refusal = swarm.store.update(|tx| detach(tx, &request)).await.unwrap_err();
+    assert!(format!("{refusal:?}").contains("InUse"));
+    swarm.change::<Node>("n1", |node| *node = down(node.clone())).await;
+    swarm.change::<Task>("old.1", |task| task.set_desired_state(TaskState::Shutdown)).await;
+    swarm.start("new.1", "n2").await;
+    sleep(HOUR).await;
+    assert!(swarm.problem().contains("skep volume detach --node n1 data"));
+    swarm.store.update(|tx| detach(tx, &request)).await.unwrap();
+    sleep(SETTLE).await;
+    swarm.expect(&[("n2", Published)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_node_is_detached_and_not_found_is_no_success() {
+    let mut swarm = Swarm::with_user().await;
+    swarm.storage.state().errors.insert(UNPUBLISH, Status::not_found("no such server"));
+    swarm.store.update(|tx| tx.remove::<Node>(&"n1".parse().unwrap())).await.unwrap();
+    swarm.start("new.1", "n2").await;
+    swarm.expect(&[("n1", PendingUnpublish)]);
+    swarm.storage.state().errors.clear();
+    swarm.new_leader().await;
+    swarm.expect(&[("n2", Published)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drained_volume_is_released_after_its_task_has_stopped() {
+    let swarm = Swarm::with_user().await;
+    let drain =
+        |own: &mut Volume| own.spec.as_mut().unwrap().set_availability(VolumeAvailability::Drain);
+    swarm.change("data", drain).await;
+    assert!(must_stop(&swarm.get("old.1")));
+    swarm.expect(&[("n1", Published)]);
+    swarm.start("new.1", "n1").await;
+    swarm.end("old.1").await;
+    swarm.unmount().await;
+    swarm.expect(&[]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn errors_are_shown_without_secrets_and_retried_by_their_code() {
+    let text = "token hunter2 has expired";
+    for (error, calls) in
+        [(Status::aborted(text), 120..130), (Status::invalid_argument(text), 1..2)]
+    {
+        let swarm = Swarm::new().await;
+        let annotations = Some(Annotations { name: "token".into(), ..Default::default() });
+        let spec = Some(SecretSpec { annotations, data: "hunter2\n".into(), ..Default::default() });
+        swarm.create(Secret { id: "token".into(), spec, ..Default::default() }).await;
+        let mut data = new_volume("data");
+        data.spec
+            .as_mut()
+            .unwrap()
+            .secrets
+            .push(VolumeSecret { key: "key".into(), secret: "token".into() });
+        swarm.storage.state().errors.insert(PUBLISH, error);
+        swarm.create(data).await;
+        swarm.start("old.1", "n1").await;
+        let version = swarm.store.view().version();
+        sleep(HOUR).await;
+        assert!(calls.contains(&swarm.storage.state().count(PUBLISH)));
+        assert_eq!(swarm.store.view().version(), version, "the same error is stored once");
+        let shown = || swarm.get::<Task>("old.1").status.clone().unwrap().err;
+        assert!(shown().contains("plugin csi cannot attach it: token *** has"), "{}", shown());
+
+        swarm.storage.state().errors.clear();
+        swarm.change::<Volume>("data", |own| own.publish_status[0].message.clear()).await;
+        swarm.expect(&[("n1", Published)]);
+        assert_eq!(shown(), "");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_during_a_call_is_kept() {
+    let swarm = Swarm::new().await;
+    swarm
+        .create(Volume { volume_info: None, ..volume("data", Scope::MultiNode, Sharing::All) })
+        .await;
+    swarm.storage.state().hangs_at = Some(PUBLISH);
+    swarm.start("old.1", "n1").await;
+    swarm.start("new.1", "n2").await;
+    swarm.end("old.1").await;
+    sleep(HOUR).await;
+    swarm.expect(&[("n2", Published)]);
+    assert_eq!(swarm.storage.state().disks["id-data"].attached, ["csi-n2".to_owned()].into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_volume_blocks_no_other_and_is_not_leaked_if_removed_meanwhile() {
+    let swarm = Swarm::new().await;
+    swarm.storage.state().hangs_at = Some(CREATE);
+    swarm.create(new_volume("slow")).await;
+    swarm.create(new_volume("data")).await;
+    assert!(swarm.get::<Volume>("data").volume_info.is_some());
+    swarm.change::<Volume>("slow", |own| own.pending_delete = true).await;
+    sleep(HOUR).await;
+    assert!(swarm.storage.state().disks.keys().eq(["id-data"]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_plugin_without_a_controller_gets_no_calls() {
+    let swarm = Swarm::new().await;
+    swarm.storage.state().has_no_controller = true;
+    swarm.create(new_volume("data")).await;
+    swarm.start("old.1", "n1").await;
+    swarm.expect(&[("n1", Published)]);
+    assert_eq!(swarm.get::<Volume>("data").volume_info.as_ref().unwrap().volume_id, "data");
+    assert_eq!(swarm.storage.state().calls, [""; 0]);
+}

@@ -1,0 +1,199 @@
+//! Finds the sockets of the engine's plugins, and sends requests to them.
+
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use axum::body::{Body, to_bytes};
+use bytes::{Buf as _, BufMut as _, Bytes};
+use http::{header, uri::PathAndQuery};
+use hyper_util::rt::TokioIo;
+use serde_json::Value;
+use skep_docker::server::engine::{Engine, get};
+use skep_objects::plugins::is_same;
+use skep_plugins::{Plugin, PluginKind, PluginSource};
+use tokio::net::UnixStream;
+use tonic::{
+    Request, Status,
+    client::Grpc,
+    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
+    transport::Channel,
+};
+
+/// Engines use this folder, whatever their exec root is.
+const SOCKETS: &str = "/run/docker/plugins";
+
+const JSON_TYPE: &str = "application/vnd.docker.plugins.v1.2+json";
+
+/// Enough for the largest secret in base64.
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
+
+/// The engine has the list in memory.
+const LIST_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub struct EnginePlugins(pub Engine);
+
+#[async_trait]
+impl PluginSource for EnginePlugins {
+    async fn find(&self, kind: PluginKind, name: &str) -> Result<Box<dyn Plugin>, Status> {
+        let listed = self.0.call(get("/plugins"), LIST_TIMEOUT).await;
+        let listed = listed.map_err(|error| unavailable(format!("on the leader: {error}")))?;
+        let listed: Option<Vec<Value>> = serde_json::from_slice(&listed).map_err(unavailable)?;
+        let socket = socket(&listed.unwrap_or_default(), kind, name, Path::new(SOCKETS))?;
+        Ok(match kind {
+            PluginKind::CsiController => Box::new(GrpcPlugin(skep_ca::connect::unix(&socket))),
+            PluginKind::SecretProvider => Box::new(JsonPlugin(socket)),
+        })
+    }
+}
+
+fn socket(
+    listed: &[Value],
+    kind: PluginKind,
+    name: &str,
+    folder: &Path,
+) -> Result<PathBuf, Status> {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let Some(plugin) = listed.iter().find(|plugin| is_same(&text(&plugin["Name"]), name)) else {
+        let missing = "it is not installed on the leader; install it on every manager";
+        let legacy = legacy_socket(folder, name).filter(|_| kind == PluginKind::SecretProvider);
+        return legacy.ok_or_else(|| unavailable(missing));
+    };
+    let (interface, kind) = (&plugin["Config"]["Interface"], kind.as_str());
+    let mut types = interface["Types"].as_array().into_iter().flatten();
+    if !types.any(|own| text(own).to_lowercase().starts_with(&format!("docker.{kind}/"))) {
+        return Err(unavailable(format!("it is not of the type {kind}")));
+    }
+    if plugin["Enabled"] != true {
+        return Err(unavailable("it is disabled on the leader; run 'docker plugin enable'"));
+    }
+    Ok(folder.join(text(&plugin["Id"])).join(text(&interface["Socket"])))
+}
+
+/// The socket of a plugin that the engine does not manage.
+fn legacy_socket(folder: &Path, name: &str) -> Option<PathBuf> {
+    if name.contains('/') || name.starts_with('.') {
+        return None;
+    }
+    let file = format!("{name}.sock");
+    [folder.join(&file), folder.join(name).join(&file)].into_iter().find(|path| path.exists())
+}
+
+fn unavailable(error: impl ToString) -> Status {
+    Status::unavailable(error.to_string())
+}
+
+struct JsonPlugin(PathBuf);
+
+#[async_trait]
+impl Plugin for JsonPlugin {
+    async fn call(&self, path: &'static str, request: Bytes) -> Result<Bytes, Status> {
+        let exchange = async {
+            let stream = TokioIo::new(UnixStream::connect(&self.0).await?);
+            let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
+            tokio::spawn(connection);
+            let head = http::Request::post(path)
+                .header(header::HOST, "localhost")
+                .header(header::ACCEPT, JSON_TYPE);
+            let response = sender.send_request(head.body(Body::from(request))?).await?;
+            let (head, body) = response.into_parts();
+            anyhow::Ok((head.status, to_bytes(Body::new(body), RESPONSE_BYTES_MAX).await?))
+        };
+        let (status, body) = exchange.await.map_err(unavailable)?;
+        if status.is_success() {
+            return Ok(body);
+        }
+        // Other parts of the body may be secret.
+        let fields: Value = serde_json::from_slice(&body).unwrap_or_default();
+        Err(Status::unknown(fields["Err"].as_str().map_or(status.to_string(), str::to_owned)))
+    }
+}
+
+struct GrpcPlugin(Channel);
+
+#[async_trait]
+impl Plugin for GrpcPlugin {
+    async fn call(&self, path: &'static str, request: Bytes) -> Result<Bytes, Status> {
+        let mut client = Grpc::new(self.0.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX);
+        client.ready().await.map_err(unavailable)?;
+        match client.unary(Request::new(request), PathAndQuery::from_static(path), RawCodec).await {
+            Ok(response) => Ok(response.into_inner()),
+            // Only an error of the connection has a source. The call may have taken effect.
+            Err(status) if std::error::Error::source(&status).is_some() => {
+                Err(unavailable(skep_ca::error_text::of_call(&status)))
+            }
+            Err(status) => Err(status),
+        }
+    }
+}
+
+/// Passes encoded messages unchanged.
+struct RawCodec;
+
+impl Codec for RawCodec {
+    type Encode = Bytes;
+    type Decode = Bytes;
+    type Encoder = RawCodec;
+    type Decoder = RawCodec;
+
+    fn encoder(&mut self) -> RawCodec {
+        RawCodec
+    }
+
+    fn decoder(&mut self) -> RawCodec {
+        RawCodec
+    }
+}
+
+impl Encoder for RawCodec {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn encode(&mut self, message: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.put(message);
+        Ok(())
+    }
+}
+
+impl Decoder for RawCodec {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn only_the_socket_of_an_enabled_plugin_of_that_type_is_found() {
+        let root = tempfile::tempdir().unwrap();
+        let folder = root.path().join("plugins");
+        std::fs::create_dir(&folder).unwrap();
+        for file in ["legacy.sock", "../outside.sock"] {
+            std::fs::write(folder.join(file), "").unwrap();
+        }
+        let plugin = |name: &str, is_enabled: bool, kind: &str| {
+            let config = json!({ "Interface": { "Socket": "own.sock", "Types": [kind] } });
+            json!({ "Id": "7", "Name": name, "Enabled": is_enabled, "Config": config })
+        };
+        let listed = [
+            plugin("vault:latest", true, "docker.secretprovider/1.0"),
+            plugin("vault:old", false, "docker.secretprovider/1.0"),
+            plugin("csi:latest", true, "docker.csicontroller/1.0"),
+        ];
+        let find = |name| socket(&listed, PluginKind::SecretProvider, name, &folder);
+        assert_eq!(find("vault").unwrap(), folder.join("7/own.sock"));
+        assert_eq!(find("legacy").unwrap(), folder.join("legacy.sock"));
+        for (name, why) in [("vault:old", "disabled"), ("csi", "type"), ("../outside", "installed")]
+        {
+            assert!(find(name).unwrap_err().message().contains(why), "{name}");
+        }
+    }
+}

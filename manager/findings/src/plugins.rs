@@ -1,0 +1,41 @@
+//! CSI plugins and secret drivers.
+
+use std::sync::Arc;
+
+use skep_diagnosis::{Finding, Severity, finding::command};
+use skep_objects::{
+    cluster_volumes::name,
+    plugins::{in_use, managers_without},
+};
+use skep_proto::swarmkit::Volume;
+
+use super::{Facts, LISTED_MAX, nodes::shown};
+
+/// Managers that could not call a plugin if they became the leader.
+pub fn missing(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(tables) = facts.tables else { return Vec::new() };
+    let plugins = in_use(tables.all().map(Arc::as_ref), tables.all().map(Arc::as_ref));
+    let findings = plugins.into_iter().map(|(kind, plugin)| {
+        let managers = managers_without(tables.all().map(Arc::as_ref), kind, plugin);
+        if managers.is_empty() {
+            return Finding::fine("plugin-missing", format!("all managers have plugin {plugin}"));
+        }
+        let what = format!("plugin {plugin} is in use, and not enabled on {}", shown(&managers));
+        let advice = "New tasks wait while such a manager leads. Install and enable it there:";
+        Finding::new("plugin-missing", Severity::Warning, what, advice)
+            .commands([command(["docker", "plugin", "install", plugin])])
+            .objects(managers.iter().map(|node| &node.id))
+    });
+    findings.take(LISTED_MAX).collect()
+}
+
+/// Volumes that wait for their plugin, or for a node that is down.
+pub fn cluster_volumes(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(tables) = facts.tables else { return Vec::new() };
+    let findings = tables.all::<Volume>().filter_map(|volume| {
+        let cause = format!("The cause: {}.", skep_csi::listing::problem(tables, volume)?);
+        let what = format!("cluster volume {} is stuck", name(volume));
+        Some(Finding::new("cluster-volume", Severity::Problem, what, cause).objects([&volume.id]))
+    });
+    findings.take(LISTED_MAX).collect()
+}

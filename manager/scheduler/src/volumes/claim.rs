@@ -1,0 +1,46 @@
+//! Gives a task its cluster volumes, in the transaction that assigns it.
+
+use skep_objects::{
+    cluster_volumes::{status_on, users},
+    successor::predecessor,
+    task::id,
+};
+use skep_proto::{
+    ids::NodeId,
+    swarmkit::{Node, Task, Volume, VolumeAttachment, VolumePublishStatus},
+};
+use skep_store::{StoreError, Tables, Tx};
+
+use super::rules::{User, check_node, check_use, writes};
+
+/// Whether the volumes are still available.
+pub fn is_possible(
+    tables: &Tables,
+    task: &Task,
+    node: NodeId,
+    chosen: &[VolumeAttachment],
+) -> bool {
+    let check = |attachment: &VolumeAttachment| {
+        let volume = tables.get_text::<Volume>(&attachment.id)?;
+        let new = User { node, writes: writes(task, chosen, &volume.id) };
+        check_node(volume, tables.get::<Node>(&node)?, new.writes).ok()?;
+        let others = users(tables, volume).filter_map(|other| {
+            let writes = writes(other, &other.volumes, &volume.id);
+            let user = User { node: other.node_id.parse().ok()?, writes };
+            (user.node != node || id(other) != predecessor(task)).then_some(user)
+        });
+        check_use(volume, new, others).ok()
+    };
+    chosen.iter().all(|attachment| check(attachment).is_some())
+}
+
+/// Asks for the volumes that the node does not have yet.
+pub fn request(tx: &mut Tx, node: NodeId, chosen: &[VolumeAttachment]) -> Result<(), StoreError> {
+    for id in chosen.iter().filter_map(|attachment| attachment.id.parse().ok()) {
+        if tx.get::<Volume>(&id).is_some_and(|volume| status_on(volume, node.as_str()).is_none()) {
+            let pending = VolumePublishStatus { node_id: node.to_string(), ..Default::default() };
+            tx.modify::<Volume>(&id, |volume| volume.publish_status.push(pending))?;
+        }
+    }
+    Ok(())
+}

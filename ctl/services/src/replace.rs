@@ -53,6 +53,11 @@ impl Replace {
         let connection = session.connection.clone();
         let data = Bytes::copy_from_slice(&input::payload(&self.file)?);
         let old: StoredPayload = resolve::<S>(&connection, &self.name).await?.into();
+        if old.payload.driver.is_some() {
+            let why =
+                "a driver has its value; change it there, and run 'skep service update --force'";
+            return Err(Failure::Invalid(why.into()));
+        }
         if !data.is_empty() && data == old.payload.data {
             return session.output.line("No changes.");
         }

@@ -2,14 +2,18 @@
 
 use std::{sync::Arc, time::Duration};
 
-use skep_objects::volumes::must_stop;
+use rand::{SeedableRng as _, rngs::StdRng};
+use skep_objects::{task::is_wanted, volumes::must_stop};
 use skep_plugins::Plugins;
 use skep_proto::{
     ids::Id,
+    moves::DRAIN_LABEL,
+    pairing::labels_mut,
     skep::DetachVolumeRequest,
     swarmkit::{
-        Annotations, Node, Resource, Secret, SecretSpec, Task, TaskState, Volume,
-        VolumePublishStatus, VolumeSecret,
+        Annotations, Node, ReplicatedService, Resource, Secret, SecretSpec, Service, ServiceSpec,
+        Task, TaskState, Volume, VolumePublishStatus, VolumeSecret,
+        service_spec::Mode,
         volume_access_mode::{Scope, Sharing},
         volume_publish_status::State::{self, *},
         volume_spec::VolumeAvailability,
@@ -294,4 +298,40 @@ async fn a_plugin_without_a_controller_gets_no_calls() {
     swarm.expect(&[("n1", Published)]);
     assert_eq!(swarm.get::<Volume>("data").volume_info.as_ref().unwrap().volume_id, "data");
     assert_eq!(swarm.storage.state().calls, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_is_drained_only_if_another_one_can_have_the_volume() {
+    for can_move in [true, false] {
+        let mut swarm = Swarm::new().await;
+        let (store, allocator) = (swarm.store.clone(), skep_allocator::AllocatorStatus::default());
+        let (clock, rng) = (skep_ca::Clock::system(), StdRng::seed_from_u64(1));
+        swarm.loops.spawn(skep_orchestrator::run(store.clone(), allocator.cache(), clock, rng));
+        swarm.loops.spawn(skep_allocator::run(store, allocator));
+        if !can_move {
+            swarm
+                .change::<Node>("n2", |node| node.description.as_mut().unwrap().csi_info.clear())
+                .await;
+        }
+        swarm.create(new_volume("data")).await;
+        let spec = ServiceSpec {
+            annotations: Some(Annotations { name: "db".into(), ..Default::default() }),
+            task: mounting(task("db.1"), &["data"]).spec,
+            mode: Some(Mode::Replicated(ReplicatedService { replicas: 1 })),
+            ..Default::default()
+        };
+        swarm.create(Service { id: "db".into(), spec: Some(spec), ..Default::default() }).await;
+        let old = swarm.store.view().all::<Task>().next().unwrap().clone();
+        swarm
+            .change::<Task>(&old.id, |task| {
+                task.status.as_mut().unwrap().set_state(TaskState::Running)
+            })
+            .await;
+        let drain = |node: &mut Node| {
+            *node = paused(node.clone());
+            labels_mut(node).insert(DRAIN_LABEL.into(), String::new());
+        };
+        swarm.change(&old.node_id, drain).await;
+        assert_eq!(is_wanted(&swarm.get(&old.id)), !can_move);
+    }
 }

@@ -64,7 +64,9 @@ impl Agent {
                 Item::Volume(volume) => format!("volume {}", volume.id),
             };
             if remove {
-                assert!(self.others.remove(&key), "{key} is not there")
+                // A node must also report a volume that it never got.
+                let is_volume = matches!(item, Item::Volume(_));
+                assert!(self.others.remove(&key) || is_volume, "{key} is not there")
             } else {
                 assert!(self.others.insert(key.clone()), "{key} is there already")
             }
@@ -274,7 +276,7 @@ async fn a_secret_that_is_not_there_or_with_a_driver_is_left_out() {
     let spec = Some(SecretSpec { annotations, driver, ..Default::default() });
     let secret = Secret { id: "s7".into(), spec, ..Default::default() };
     scene.store.update(|tx| tx.create(secret)).await.unwrap();
-    scene.change("a", Some(task("a", NODE, TaskState::Assigned, &[7, 8, 0], &[9]))).await;
+    scene.change("a", Some(task("a", NODE, TaskState::Running, &[7, 8, 0], &[9]))).await;
     scene.send();
     assert_eq!(scene.agent.others, ["secret s0".to_owned()].into());
     scene.change("a", None).await;

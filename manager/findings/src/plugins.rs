@@ -20,8 +20,9 @@ pub fn missing(facts: &Facts<'_>) -> Vec<Finding> {
         if managers.is_empty() {
             return Finding::fine("plugin-missing", format!("all managers have plugin {plugin}"));
         }
-        let what = format!("plugin {plugin} is in use, and not enabled on {}", shown(&managers));
-        let advice = "New tasks wait while such a manager leads. Install and enable it there:";
+        let (kind, hosts) = (kind.as_str(), shown(&managers));
+        let what = format!("{kind} plugin {plugin} is in use, and not enabled on {hosts}");
+        let advice = "New tasks wait while such a manager leads. Check the name, and install it:";
         Finding::new("plugin-missing", Severity::Warning, what, advice)
             .commands([command(["docker", "plugin", "install", plugin])])
             .objects(managers.iter().map(|node| &node.id))

@@ -23,6 +23,12 @@ use super::{
 const STATUS_DELAY: Duration =
     skep_scheduler::STATUS_TEXT_INTERVAL.saturating_add(Duration::from_secs(1));
 
+/// Whether a node would take the task if its volume were free.
+pub(super) fn waits_for_release(task: &Task) -> bool {
+    state(task) == TaskState::Pending as i32
+        && task.status.as_ref().is_some_and(|status| status.err.contains(IN_USE))
+}
+
 /// Whether a replacement on another node may be unable to start while this task runs.
 pub(super) fn must_stop_first(tables: &Tables, task: &Task) -> bool {
     of_task(tables, task)
@@ -51,7 +57,7 @@ impl SlotState<'_> {
         let wanted = mounts(new.spec.as_deref());
         let has_same =
             old.volumes.iter().any(|own| wanted.iter().any(|one| one.source == own.source));
-        if !has_same || state(new) > TaskState::Pending as i32 {
+        if !has_same || !waits_for_release(new) {
             return false;
         }
         let now = UnixMicros::from(self.now);
@@ -61,8 +67,7 @@ impl SlotState<'_> {
             let changed = other.status.as_ref().map(UnixMicros::of_status).unwrap_or_default();
             !is_on_worker(other) && !changed.is_recent(STATUS_DELAY, now)
         };
-        new.status.as_ref().is_some_and(|status| status.err.contains(IN_USE))
-            && must_stop_first(self.tables, old)
+        must_stop_first(self.tables, old)
             && !is_kept_by_others(self.tables, old, new)
             && self.others(new).iter().all(|other| other.id == old.id || is_gone(other))
     }

@@ -17,6 +17,7 @@ use skep_proto::{
 use skep_store::{Change, Commit, Event};
 
 use super::{
+    cluster_volumes::waits_for_release,
     nodes::{is_unavailable, matters},
     reaper::{history_limit, is_deletable},
     reconcile_state::{ReconcileState, TrackedService},
@@ -133,7 +134,8 @@ impl ReconcileState {
         let Some(new) = new else {
             return job || self.in_progress.contains(&at) || old.is_some_and(is_wanted);
         };
-        if must_stop(new) && !old.is_some_and(must_stop) {
+        let has_begun = |test: fn(&Task) -> bool| test(new) && !old.is_some_and(test);
+        if has_begun(must_stop) || has_begun(waits_for_release) {
             return true;
         }
         let turned =

@@ -137,7 +137,7 @@ impl SchedulerState {
             let shared = old.and_then(|old| placement.needed_room(group, old)).filter(|room| {
                 let of_service = placement.spread_count(room.index);
                 let rank = Rank::new(failures(room.index), of_service, 0, 0);
-                tree.best().is_none_or(|best| rank <= best)
+                spec.requirements.has_volume_group() || tree.best().is_none_or(|best| rank <= best)
             });
             if let Some(room) = shared {
                 placement.assign(group, room.index, task, Some(&room));
@@ -307,11 +307,14 @@ impl Placement<'_> {
         count(&self.counts, index).saturating_sub(count(&self.replaced, index))
     }
 
-    /// The room of the task `old`, if its node suits its successor only without it.
+    /// The room of the task `old`, if its node suits its successor only without it, or if the
+    /// successor would otherwise get another volume of its group.
     fn needed_room(&self, group: &mut TaskGroup, old: &TaskId) -> Option<SharedRoom> {
         let index = active_node(self.tasks, old)?;
         let of_service = count(&self.counts, index);
-        group.check_node(index, self.nodes.get(index)?, of_service, &self.nodes.volumes)?;
+        if !group.spec.requirements.has_volume_group() {
+            group.check_node(index, self.nodes.get(index)?, of_service, &self.nodes.volumes)?;
+        }
         let room = SharedRoom::of(self.nodes, self.tasks, old)?;
         room.verdict(&group.spec, of_service, &self.nodes.volumes).is_none().then_some(room)
     }

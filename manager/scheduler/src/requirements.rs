@@ -1,5 +1,6 @@
 //! What a task requires of its node, extracted once for all tasks of a spec.
 
+use skep_objects::cluster_volumes::GROUP_PREFIX;
 use skep_proto::{
     ids::Id,
     network::is_ingress,
@@ -113,6 +114,11 @@ pub struct Requirements {
 }
 
 impl Requirements {
+    /// Whether a mount takes any cluster volume of a group.
+    pub fn has_volume_group(&self) -> bool {
+        self.cluster_volumes.iter().any(|mount| mount.source.starts_with(GROUP_PREFIX))
+    }
+
     /// The requirements of a task.
     pub fn of(task: &Task) -> Requirements {
         let spec = task.spec.as_deref();

@@ -224,6 +224,13 @@ impl SchedulerState {
         self.forget(id);
     }
 
+    /// For a prediction: drops a task, and detaches the cluster volumes that only it has used.
+    pub fn stop_and_detach(&mut self, id: TaskId, task: &Task) {
+        self.forget(id);
+        let volumes = task.volumes.iter().filter_map(|attachment| attachment.id.parse().ok());
+        volumes.for_each(|volume| self.nodes.volumes.detach_unused(volume));
+    }
+
     /// Drops every task that has no node yet.
     pub fn forget_waiting(&mut self) {
         let waits = |(id, known): (&TaskId, &TrackedTask)| {

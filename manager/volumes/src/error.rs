@@ -1,7 +1,8 @@
 //! The error of requests and operations.
 
+use skep_proto::swarmkit::Volume;
 use skep_resources::{ReadError, RecordError};
-use skep_store::{StoreError, UpdateError};
+use skep_store::{By, StoreError, Tables, UpdateError};
 use tonic::Status;
 
 /// Why something was not done with a volume.
@@ -22,6 +23,18 @@ pub enum VolumeError {
     /// A record cannot be read or written.
     #[error(transparent)]
     Record(#[from] RecordError),
+}
+
+impl VolumeError {
+    /// The error for a name that no local volume has.
+    pub(crate) fn not_found(tables: &Tables, name: &str, shown: String) -> VolumeError {
+        if tables.find_one::<Volume>(By::Name(name.into())).is_none() {
+            return VolumeError::NotFound(shown);
+        }
+        VolumeError::Refused(format!(
+            "{name} is a cluster volume, not a local one; see 'docker volume'"
+        ))
+    }
 }
 
 pub type Result<T> = std::result::Result<T, VolumeError>;

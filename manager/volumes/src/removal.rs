@@ -30,7 +30,11 @@ impl Volumes {
             self.inspect(node_id, name).await?.exists
         };
         if !exists {
-            return Err(VolumeError::NotFound(format!("{name} on {hostname}")));
+            return Err(VolumeError::not_found(
+                &self.store.view(),
+                name,
+                format!("{name} on {hostname}"),
+            ));
         }
         if !dry_run {
             // The inspection may have taken long. This write also proves that the state is current.

@@ -136,5 +136,5 @@ pub fn locate(tables: &Tables, name: &str, given_node_id: &str) -> Result<String
             "volume {name} is on several nodes ({hosts}); choose one with --node"
         ));
     }
-    nodes.pop().ok_or_else(|| VolumeError::NotFound(name.to_owned()))
+    nodes.pop().ok_or_else(|| VolumeError::not_found(tables, name, name.to_owned()))
 }

@@ -13,11 +13,16 @@ use skep_objects::{
 use skep_proto::{
     local_data::spec_needs_local_data,
     skep::VolumePin,
-    swarmkit::{Node, Service, ServiceSpec, service_spec::Mode},
+    swarmkit::{Node, Service, ServiceSpec, Volume, service_spec::Mode},
 };
-use skep_store::Tables;
+use skep_store::{By, Tables};
 
 use crate::volumes::{is_pinned, pins};
+
+/// The warning for a local volume that has the name of a cluster volume.
+pub fn not_the_cluster_volume(name: &str) -> String {
+    format!("it mounts a local volume {name}, not the cluster volume; set type=cluster for that")
+}
 
 /// The services of a swarm, by the volumes of their first slots.
 pub struct DataWarnings<'a> {
@@ -52,7 +57,9 @@ impl<'a> DataWarnings<'a> {
     /// The warnings about single volumes of a spec.
     pub fn of_volumes(&self, spec: &ServiceSpec) -> Vec<String> {
         let warning = |Mounted { name, .. }| {
-            if self.gets_pin(&name) {
+            if self.tables.find_one::<Volume>(By::Name(name.clone())).is_some() {
+                Some(not_the_cluster_volume(&name))
+            } else if self.gets_pin(&name) {
                 self.of_pinned(spec, &name)
             } else {
                 self.of_shared(spec, &name)

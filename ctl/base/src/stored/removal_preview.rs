@@ -1,6 +1,7 @@
 //! `rm --dry-run` for secrets, configs and networks.
 
-use skep_proto::swarmkit::{Service, task_spec::Runtime};
+use skep_objects::cluster_volumes;
+use skep_proto::swarmkit::{ListVolumesRequest, Service, Volume, task_spec::Runtime};
 
 use super::all_done;
 use crate::{
@@ -16,19 +17,32 @@ pub(super) async fn print<S: Stored>(
 ) -> Result<(), Failure> {
     let services = Service::list(&session.connection, Selection::default()).await;
     let (services, mut failures) = (services.map_err(Failure::call("list services"))?, Vec::new());
+    // Only administrators see cluster volumes.
+    let request = session.connection.request(ListVolumesRequest::default());
+    let volumes = session.connection.control().list_volumes(request).await;
+    let volumes = volumes.map(|reply| reply.into_inner().volumes).unwrap_or_default();
     for name in names {
         let what = format!("{} {}", S::NOUN, one_line(name));
         let object = resolve::<S>(&session.connection, name).await;
-        match object.map(|object| services.iter().find(|service| uses(service, object.id()))) {
+        match object.map(|object| first_user(&services, &volumes, object.id())) {
             Ok(None) => session.output.line(format!("Would remove {what}"))?,
-            Ok(Some(user)) => failures.push(Failure::Invalid(format!(
-                "cannot remove {what}: service {} uses it",
-                user.name()
-            ))),
+            Ok(Some(user)) => {
+                failures.push(Failure::Invalid(format!("cannot remove {what}: {user} uses it")))
+            }
             Err(failure) => failures.push(failure),
         }
     }
     all_done(failures)
+}
+
+fn first_user(services: &[Service], volumes: &[Volume], id: &str) -> Option<String> {
+    if let Some(service) = services.iter().find(|service| uses(service, id)) {
+        return Some(format!("service {}", service.name()));
+    }
+    let has_secret = |volume: &&Volume| {
+        volume.spec.iter().flat_map(|spec| &spec.secrets).any(|own| own.secret == id)
+    };
+    Some(format!("volume {}", cluster_volumes::name(volumes.iter().find(has_secret)?)))
 }
 
 fn uses(service: &Service, id: &str) -> bool {

@@ -5,12 +5,14 @@ use skep_objects::{
     labels,
     settings::{SETTINGS, Since},
     sticky,
+    volumes::of_slot,
     warnings::of_spec,
 };
 use skep_proto::{
-    skep::{ListMovesRequest, ListRunsRequest},
+    skep::{ListLocalVolumesRequest, ListMovesRequest, ListRunsRequest},
     swarmkit::{Service, ServiceSpec, service_spec::Mode},
 };
+use skep_resources::data_warnings::not_the_cluster_volume;
 use tonic::Code;
 
 /// Prints what the spec of the service probably does not mean, and the labels that the leader
@@ -31,6 +33,7 @@ pub async fn print(connection: &Connection, service: &Service) {
             "Warning: {name} had no task that shows the node of its data; name it with 'skep service release --to NODE {name}.1'"
         );
     }
+    print_cluster_volumes(connection, service).await;
     let mut ignored = Vec::new();
     for since in [Since::Moves, Since::Workloads, Since::Volumes, Since::Certificates] {
         let used: Vec<&str> = SETTINGS
@@ -48,6 +51,20 @@ pub async fn print(connection: &Connection, service: &Service) {
             "Warning: the leader is a stock or older manager, and ignores {}; upgrade all managers",
             ignored.join(", ")
         );
+    }
+}
+
+/// Warns of local volumes that have the name of a cluster volume.
+async fn print_cluster_volumes(connection: &Connection, service: &Service) {
+    let mounted = service.spec.iter().flat_map(|spec| of_slot(spec, 1));
+    let names = Vec::from_iter(mounted.map(|volume| volume.name));
+    if names.is_empty() {
+        return;
+    }
+    let request = connection.request(ListLocalVolumesRequest { names });
+    let Ok(reply) = connection.volumes().list_local_volumes(request).await else { return };
+    for volume in reply.into_inner().cluster_volumes {
+        eprintln!("Warning: {}", not_the_cluster_volume(&volume.name));
     }
 }
 

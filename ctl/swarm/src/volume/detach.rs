@@ -55,8 +55,9 @@ impl Detach {
             if started.elapsed() > connection.timeout() {
                 let cause = Some(&*status.message).filter(|text| !text.is_empty());
                 let cause = one_line(cause.unwrap_or("the plugin has not answered"));
-                let what = format!("is not detached yet: {cause}; see 'skep volume ls'");
-                return Err(Failure::Rollout(format!("{volume} {what}")));
+                let advice = "check 'skep volume ls' later, or see --forget";
+                let text = format!("{volume} is not detached yet: {cause}; {advice}");
+                return Err(Failure::Rollout(text));
             }
             sleep(POLL_INTERVAL).await;
         }

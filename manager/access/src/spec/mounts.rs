@@ -104,3 +104,43 @@ impl Checker<'_> {
         self.lacks(why, Exception::Shared(Kind::Volume, name.to_owned()))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::{
+        skep::StackPolicy,
+        swarmkit::{Annotations, VolumeSpec},
+    };
+    use skep_store::{Store, solo::lead_alone};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn groups_foreign_cluster_volumes_and_secret_drivers_need_exceptions() {
+        let store = Store::system();
+        let _leader = lead_alone(&store);
+        let annotations = Some(Annotations { name: "shop_pooled".into(), ..Default::default() });
+        let spec = Some(VolumeSpec { annotations, group: "pool".into(), ..Default::default() });
+        store
+            .update(|tx| tx.create(Volume { id: "id".into(), spec, ..Default::default() }))
+            .await
+            .unwrap();
+        let missing = || {
+            let view = store.view();
+            let checker = Checker::new(&view, "shop");
+            for source in ["shop_db", "blog_db", "group:pool", "shop_pooled"] {
+                checker.cluster_volume(source).unwrap();
+            }
+            checker.secret_driver(Some("vault:latest")).unwrap();
+            Vec::from_iter(checker.missing.take().iter().map(|own| own.exception.to_string()))
+        };
+        let exceptions = missing();
+        assert_eq!(
+            exceptions,
+            ["volume=blog_db", "volume=group:pool", "volume=shop_pooled", "secret-driver=vault"]
+        );
+        let policy = StackPolicy { stack: "shop".into(), exceptions, ..Default::default() };
+        store.update(|tx| skep_resources::save(tx, &policy)).await.unwrap();
+        assert_eq!(missing(), [""; 0]);
+    }
+}

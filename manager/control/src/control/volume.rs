@@ -1,7 +1,10 @@
 //! Cluster volumes: what was asked for. Plugins make and publish them elsewhere.
 
 use skep_objects::{
-    cluster_volumes::check_manager, node::desired_role, plugins::secret_driver, quote::shown,
+    cluster_volumes::{check_manager, name},
+    node::desired_role,
+    plugins::secret_driver,
+    quote::shown,
 };
 use skep_proto::{
     ids::VolumeId,
@@ -139,8 +142,8 @@ pub(super) async fn remove(
             }
             if !volume.publish_status.is_empty() {
                 return Err(ControlError::Precondition(format!(
-                    "volume {id} is still in use on {} nodes; drain it first",
-                    volume.publish_status.len()
+                    "volume {} is still in use; 'skep volume ls' shows its services and nodes",
+                    name(volume)
                 )));
             }
             tx.modify::<Volume>(&id, |volume| volume.pending_delete = true)?;

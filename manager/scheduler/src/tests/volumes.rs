@@ -112,3 +112,21 @@ fn every_mount_must_fit_and_the_obstacle_is_named() {
         assert!(detail.contains(expected), "{detail}");
     }
 }
+
+#[test]
+fn a_successor_keeps_its_volume_of_a_group() {
+    let mut cluster = two_nodes();
+    let in_pool = |mut volume: Volume| {
+        volume.spec.as_mut().unwrap().group = "pool".into();
+        volume
+    };
+    cluster.put_volume(in_pool(attached_to("used", "n2")));
+    let old = mounting(task("db.1"), &["group:pool"]);
+    cluster.spread([old.clone()]);
+    cluster.put_volume(in_pool(volume("spare", SingleNode, Sharing::None)));
+    let mut new = Task { id: "new".into(), ..old.clone() };
+    successor::mark(&mut new, &old);
+    cluster.put(new);
+    let [Decision::Assign { volumes, .. }] = &cluster.decide()[..] else { panic!("it waits") };
+    assert_eq!(volumes[0].id, "used");
+}

@@ -95,6 +95,16 @@ impl Volumes {
         }
     }
 
+    /// Acts as if the nodes without a task had released the volume.
+    pub fn detach_unused(&mut self, id: VolumeId) {
+        let Some(mut volume) = self.objects.get(&id).map(|own| Volume::clone(own)) else { return };
+        let users = || self.users.get(&id).into_iter().flat_map(BTreeMap::values);
+        volume
+            .publish_status
+            .retain(|status| users().any(|user| user.node.as_str() == status.node_id));
+        self.put(id, Some(volume.into()));
+    }
+
     /// A volume for each mount on this node. Of the tasks there, only those in `node` count, so a
     /// successor can share the volumes of its predecessor.
     pub fn choose<'m>(

@@ -157,9 +157,32 @@ fn place(
         }
         some.iter().for_each(|step| put(state, step));
         settle(state, &mut placed, now);
+        if !starts_first(service) {
+            some.iter().for_each(|step| move_volumes(state, step, &mut placed, now));
+        }
         stop_replaced(state, some, &mut placed, now);
     }
     placed
+}
+
+/// Stops the old task first, if the new one can then have its cluster volumes on another node.
+fn move_volumes(
+    state: &mut SchedulerState,
+    step: &Step,
+    placed: &mut HashMap<TaskId, NodeId>,
+    now: SystemTime,
+) {
+    let (Some(old), Some(old_id), Some((new_id, _))) = (&step.old, step.old_id(), &step.new) else {
+        return;
+    };
+    if old.volumes.is_empty() || placed.contains_key(new_id) {
+        return;
+    }
+    state.stop_and_detach(old_id, old);
+    settle(state, placed, now);
+    if !placed.contains_key(new_id) && step.has_successor() {
+        state.put_task(old_id, old, now);
+    }
 }
 
 fn starts_first(service: &Service) -> bool {

@@ -118,7 +118,10 @@ async fn a_volume_in_use_stays_unless_forced() {
     h.put(Volume { volume_info: None, ..made("new", 0) }).await;
     assert_eq!(
         refused!(h, remove_volume, remove("used", false)),
-        says(Code::FailedPrecondition, "volume used is still in use on 2 nodes; drain it first")
+        says(
+            Code::FailedPrecondition,
+            "volume used is still in use; 'skep volume ls' shows its services and nodes"
+        )
     );
     done!(h, remove_volume, remove("idle", false));
     assert!(h.get::<Volume>("idle").unwrap().pending_delete, "until its plugin has deleted it");

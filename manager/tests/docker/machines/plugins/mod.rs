@@ -1,5 +1,6 @@
 //! CSI plugins and secret drivers, with Skep's managers and with stock ones.
 
+mod api;
 mod plugin;
 mod secrets;
 mod volumes;

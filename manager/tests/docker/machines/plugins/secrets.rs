@@ -2,7 +2,6 @@
 
 use serde_json::Value;
 use skep_test_storage::GET_SECRET;
-use skep_testkit::docker_hosts::IS_NEWER_ENGINE;
 use tonic::Status;
 
 use super::*;
@@ -52,29 +51,4 @@ async fn each_task_gets_its_value_through_takeover_and_undo() {
     run(machine, Machine::engine_docker, "service scale --detach db=4");
     let all = wait_for_tasks(machine, 4);
     assert!(first.iter().chain(&both).all(|container| all.contains(container)));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_engine_that_cannot_store_volumes_does_not_become_a_manager() {
-    if *IS_NEWER_ENGINE {
-        return;
-    }
-    let Some((machines, _)) = start(2, &[]).await else { return };
-    let (manager, old) = (&*machines[0], &*machines[1]);
-    manager.start_skepd(&[]);
-    manager.init();
-    let spec =
-        r#"{"Name":"data","Driver":"csi","ClusterVolumeSpec":{"AccessMode":{"MountVolume":{}}}}"#;
-    let mut curl = manager.host().command("curl");
-    curl.args(["--fail", "--unix-socket", super::super::machine::SKEP_SOCKET, "--json", spec]);
-    skep_testkit::command::run(curl.arg("http://localhost/v1.42/volumes/create")).unwrap();
-    wait_for_text(manager, Machine::skep, "volume inspect data", "not installed on the leader");
-
-    old.join_engine(manager, &run(manager, Machine::docker, "swarm join-token -q worker"));
-    let promote = format!("node promote {}", old.host().name());
-    wait_for_text(manager, Machine::docker, &promote, "cannot store cluster volumes");
-    run(old, Machine::engine_docker, "swarm leave");
-    let token = run(manager, Machine::docker, "swarm join-token -q manager");
-    let join = format!("swarm join --token={token} {}", manager.host().addr());
-    wait_for_text(old, Machine::engine_docker, &join, "cannot store cluster volumes");
 }

@@ -202,6 +202,9 @@ async fn takeover_and_undo_keep_a_container_with_a_volume_and_a_secret() {
     swarm.run("service update --detach --no-resolve-image --force db");
     swarm.next_writer().unwrap();
     assert_eq!(swarm.storage.state().count(PUBLISH), 1, "an update keeps the volume attached");
+    let elsewhere = format!("--constraint-add=node.hostname!={}", first.host().name());
+    let plan = managers[0].skep(&["service", "update", "--dry-run", &elsewhere, "db"]).unwrap();
+    assert!(!plan.contains("pending"), "{plan}");
     managers[0].skep(&["node", "drain", "--wait=2m", first.host().name()]).unwrap();
     let second = swarm.next_writer().unwrap();
 

@@ -159,7 +159,7 @@ mod tests {
             let request =
                 Request::builder().method(*method).uri(pattern.replace(['{', '*', '}'], ""));
             let reads_data = [Permission::Exec, Permission::Administer].contains(permission)
-                && *pattern != "/exec/{id}/json";
+                && !["/exec/{id}/json", "/volumes"].contains(pattern);
             let expected = *method != "HEAD" && (*method != "GET" || reads_data);
             assert_eq!(
                 is_audited(&request.body(Body::empty()).unwrap()),

@@ -108,7 +108,7 @@ mod tests {
             Regex::new(r#"\.route\(\s*"([^"]+)",\s*((?:\.?[a-z]+\([^()]*\)\s*)+)"#).unwrap();
         let method = Regex::new(r"([a-z]+)\(").unwrap();
         // The fallback answers these.
-        let inspected = ["/images/{*name}/json", "/plugins/{*name}/json", "/volumes/{id}"];
+        let inspected = ["/images/{*name}/json", "/plugins/{*name}/json"];
         let mut routed = BTreeSet::from(inspected.map(|path| format!("GET {path}")));
         for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/server")).unwrap() {
             let source = fs::read_to_string(file.unwrap().path()).unwrap_or_default();

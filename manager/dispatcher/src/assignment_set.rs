@@ -164,7 +164,7 @@ impl AssignmentSet {
         }
         match self.driver_secrets.of_task(tables, task) {
             Some(secrets) => changes.need(self.dependencies.take_of_drivers(id.into(), secrets)),
-            // The node has the task from an earlier session, and would remove it if it were missing.
+            // The node has it from an earlier session, and would remove it if it were missing.
             None if sent.is_none() && state(task) > TaskState::Assigned as i32 => {}
             None => return false,
         }

@@ -122,13 +122,15 @@ impl SchedulerState {
         let Some(TaskGroup { spec, .. }) = self.groups.get(&key) else { return false };
         let predecessors = spec.service.and_then(|service| self.predecessors.get(&service));
         predecessors.into_iter().flatten().any(|(new, old)| {
-            let is_queued = || {
-                matches!(self.tasks.get(new), Some(TrackedTask::Queued { spec, .. }) if spec.key == key)
+            let is_queued = || match self.tasks.get(new) {
+                Some(TrackedTask::Queued { spec, .. }) => spec.key == key,
+                _ => false,
             };
             active_node(&self.tasks, old).is_some_and(|node| self.changed_nodes.contains(&node))
                 && is_queued()
                 && SharedRoom::of(&self.nodes, &self.tasks, old).is_some_and(|room| {
-                    room.verdict(spec, self.of_service(spec.service, room.index), &self.nodes.volumes).is_none()
+                    let of_service = self.of_service(spec.service, room.index);
+                    room.verdict(spec, of_service, &self.nodes.volumes).is_none()
                 })
         })
     }

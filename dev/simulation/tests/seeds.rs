@@ -45,3 +45,9 @@ fn a_run_that_would_check_nothing_or_ignore_an_option_is_refused() {
         assert_eq!(output.unwrap().status.code(), Some(2), "{args}");
     }
 }
+
+#[test]
+fn a_restarted_task_and_its_successor_that_are_prepared_together_do_not_both_start() {
+    let text = run(&["--plugins", "--first", "1239", "--seeds", "1"]);
+    assert!(text.contains("1 seeds, 0 failed"), "{text}");
+}

@@ -358,7 +358,11 @@ impl<'a> SlotState<'a> {
 
     /// Starts a READY task once it is due, unless its node is still preparing it.
     fn start_when_due(&self, task: &Arc<Task>, started: UnixMicros, decision: &mut Decision) {
-        if task.desired_state != TaskState::Ready as i32 {
+        // Its successor may have stopped it in this pass.
+        let stop = id(task).map(|id| Change::Desire(id, TaskState::Shutdown));
+        if task.desired_state != TaskState::Ready as i32
+            || stop.is_some_and(|stop| decision.changes.contains(&stop))
+        {
             return;
         }
         match start(task, &self.others(task), self.tables, self.now.into(), started) {

@@ -21,6 +21,9 @@ const READS: &str = "GetNode ListNodes GetTask ListTasks GetService ListServices
     WatchSummaries ListUsers GetPolicy ListProviders ListRevisions ListRuns PlanRelease \
     ListLocalVolumes ListVolumeOperations ListCertificates ListReceivers ListServiceHealth";
 
+const CLUSTER_VOLUME: &str =
+    r#"{"Name":"data","Driver":"csi","ClusterVolumeSpec":{"AccessMode":{"BlockVolume":{}}}}"#;
+
 async fn records(world: &World) -> Vec<AuditRecord> {
     let listed =
         AuditClient::new(world.root()).list_audit_records(ListAuditRecordsRequest::default()).await;
@@ -57,11 +60,14 @@ async fn every_change_and_every_read_of_keys_is_recorded_with_its_object() {
         // A request that the server itself finds invalid makes no call.
         let body = match *pattern {
             "/nodes/{id}/update" => r#"{"Role":"manager","Availability":"active"}"#.to_owned(),
-            "/swarm/update" => "{}".to_owned(),
+            "/swarm/update" | "/volumes/{id}" => "{}".to_owned(),
+            "/volumes/create" => CLUSTER_VOLUME.to_owned(),
             // The server refuses these on a running manager, and only that has a log.
             "/swarm/init" | "/swarm/join" | "/swarm/unlock" => continue,
             _ => body,
         };
+        let path =
+            if *pattern == "/volumes/{id}" { "/volumes/data?version=1".into() } else { path };
         let before = records(&world).await.len();
         admin
             .client

@@ -8,7 +8,7 @@
 //! | `PENDING_PUBLISH` | the scheduler, with a task | `ControllerPublishVolume` |
 //! | `PUBLISHED` | this crate | the node gets the volume and the task |
 //! | `PENDING_NODE_UNPUBLISH` | this crate, after the last task | the node unmounts it |
-//! | `PENDING_UNPUBLISH` | the node's report, or [`detach`] | `ControllerUnpublishVolume` |
+//! | `PENDING_UNPUBLISH` | the node's report, or [`detach()`] | `ControllerUnpublishVolume` |
 //!
 //! `step`, `transitions` and `requests` are pure. `worker` makes the calls of one volume, and
 //! `controller` has a worker for each.

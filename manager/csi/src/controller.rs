@@ -11,8 +11,8 @@ use tokio::sync::{Notify, Semaphore};
 
 use crate::worker::{self, Context};
 
-/// Concurrent calls. Each has a connection.
-const CALLS_MAX: usize = 64;
+/// Concurrent calls, without slow ones. Each has a connection.
+pub(crate) const CALLS_MAX: usize = 64;
 
 /// Serves the cluster volumes while this manager leads. Never returns; safe to drop.
 pub async fn run(store: Store, group: Arc<dyn RaftGroup>, plugins: Plugins) {

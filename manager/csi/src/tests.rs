@@ -30,6 +30,7 @@ use tokio::{task::JoinSet, time::sleep};
 use tonic::Status;
 
 use crate::{
+    controller::CALLS_MAX,
     detach, listing,
     messages::{CREATE, DELETE, PUBLISH, UNPUBLISH},
 };
@@ -56,6 +57,10 @@ impl Drop for Swarm {
 
 fn new_volume(name: &str) -> Volume {
     Volume { volume_info: None, ..volume(name, Scope::SingleNode, Sharing::None) }
+}
+
+fn drain(volume: &mut Volume) {
+    volume.spec.as_mut().unwrap().set_availability(VolumeAvailability::Drain);
 }
 
 impl Swarm {
@@ -218,8 +223,7 @@ async fn a_removed_node_is_detached_and_not_found_is_no_success() {
 #[tokio::test(start_paused = true)]
 async fn a_drained_volume_is_released_after_its_task_has_stopped() {
     let swarm = Swarm::with_user().await;
-    let drain =
-        |own: &mut Volume| own.spec.as_mut().unwrap().set_availability(VolumeAvailability::Drain);
+
     swarm.change("data", drain).await;
     assert!(must_stop(&swarm.get("old.1")));
     swarm.expect(&[("n1", Published)]);
@@ -334,4 +338,28 @@ async fn a_node_is_drained_only_if_another_one_can_have_the_volume() {
         swarm.change(&old.node_id, drain).await;
         assert_eq!(is_wanted(&swarm.get(&old.id)), !can_move);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_hung_calls_block_no_other_volume() {
+    let swarm = Swarm::new().await;
+    for number in 0..CALLS_MAX {
+        swarm.storage.state().hangs_at = Some(CREATE);
+        swarm.store.update(|tx| tx.create(new_volume(&format!("slow{number}")))).await.unwrap();
+        sleep(Duration::from_millis(10)).await;
+    }
+    assert!(swarm.store.view().all::<Volume>().all(|volume| volume.volume_info.is_none()));
+    swarm.create(new_volume("data")).await;
+    assert!(swarm.get::<Volume>("data").volume_info.is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_does_not_wait_for_a_hung_call() {
+    let swarm = Swarm::new().await;
+    swarm.create(new_volume("data")).await;
+    swarm.storage.state().hangs_at = Some(PUBLISH);
+    swarm.start("old.1", "n1").await;
+    swarm.change("data", drain).await;
+    swarm.expect(&[("n1", PendingPublish)]);
+    assert!(must_stop(&swarm.get("old.1")));
 }

@@ -1,6 +1,6 @@
 //! The loop of one volume. It makes one call at a time, as CSI asks.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, pin::pin, sync::Arc, time::Duration};
 
 use skep_objects::cluster_volumes::{driver, name};
 use skep_plugins::{Plugins, error_line, retry_delay};
@@ -10,7 +10,7 @@ use skep_resources::{RecordError, cluster_volumes as records};
 use skep_store::{Store, UpdateError};
 use tokio::{
     sync::{Notify, Semaphore},
-    time::{Instant, sleep, timeout_at},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 use tonic::{Code, Status};
 
@@ -27,6 +27,9 @@ const RELEASE_DELAY: Duration = Duration::from_millis(500);
 /// A proof of leadership that took longer may be older than the work of the next leader.
 const PROOF_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// After this time a call no longer counts towards the limit, so hung calls block no others.
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// What all workers share.
 pub struct Context {
     pub store: Store,
@@ -38,6 +41,7 @@ pub struct Context {
 struct Worker<'c> {
     context: &'c Context,
     id: VolumeId,
+    changed: &'c Notify,
     failures: BTreeMap<Step, Failure>,
     release_at: Option<Instant>,
 }
@@ -69,7 +73,8 @@ enum Next {
 
 /// Works until the volume is removed, and returns its ID.
 pub async fn run(context: &Context, id: VolumeId, changed: Arc<Notify>) -> VolumeId {
-    let mut worker = Worker { context, id, failures: BTreeMap::new(), release_at: None };
+    let mut worker =
+        Worker { context, id, changed: &changed, failures: BTreeMap::new(), release_at: None };
     let mut failed_passes = 0_u32;
     loop {
         let next = worker.pass().await;
@@ -117,7 +122,12 @@ impl Worker<'_> {
     }
 
     async fn attempt(&mut self, volume: &Volume, step: Step) -> Result<(), StepError> {
-        let outcome = match self.call(volume, &step).await {
+        let result = tokio::select! {
+            biased;
+            result = self.call_with_permit(volume, &step) => result,
+            never = self.reconcile_changes() => match never {},
+        };
+        let outcome = match result {
             Err(StepError::Plugin(status)) => {
                 let is_absent = match step {
                     Step::Create => volume.pending_delete && is_refusal(status.code()),
@@ -140,9 +150,28 @@ impl Worker<'_> {
             .await?)
     }
 
+    /// A drain must not wait for the end of a call.
+    async fn reconcile_changes(&self) -> Infallible {
+        loop {
+            self.changed.notified().await;
+            // The pass after the call repeats a write that has failed.
+            let _ =
+                self.context.store.update(|tx| transitions::reconcile(tx, self.id, false)).await;
+        }
+    }
+
+    async fn call_with_permit(&self, volume: &Volume, step: &Step) -> Result<Outcome, StepError> {
+        let permit = self.context.calls.acquire().await;
+        let mut call = pin!(self.call(volume, step));
+        if let Ok(result) = timeout(PERMIT_TIMEOUT, &mut call).await {
+            return result;
+        }
+        drop(permit);
+        call.await
+    }
+
     async fn call(&self, volume: &Volume, step: &Step) -> Result<Outcome, StepError> {
-        let Context { store, group, plugins, calls } = self.context;
-        let _permit = calls.acquire().await;
+        let Context { store, group, plugins, .. } = self.context;
         let Some(client) = Client::for_step(plugins, driver(volume), step).await? else {
             return Ok(requests::skipped(volume, step));
         };

@@ -10,6 +10,8 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
+pub use crate::grpc::client::call_encoded;
+
 /// Initial size of a call's buffer. It grows with the message. A stream keeps it until its end, and
 /// a manager has two streams for each worker, so tonic's 8 KiB would be a quarter of a session's
 /// memory.

@@ -7,20 +7,16 @@ use std::{
 
 use async_trait::async_trait;
 use axum::body::{Body, to_bytes};
-use bytes::{Buf as _, BufMut as _, Bytes};
-use http::{header, uri::PathAndQuery};
+use bytes::Bytes;
+use http::header;
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use skep_docker::server::engine::{Engine, get};
 use skep_objects::plugins::is_same;
 use skep_plugins::{Plugin, PluginKind, PluginSource};
+use skep_proto::codec::call_encoded;
 use tokio::net::UnixStream;
-use tonic::{
-    Request, Status,
-    client::Grpc,
-    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
-    transport::Channel,
-};
+use tonic::{Status, client::Grpc, transport::Channel};
 
 /// Engines use this folder, whatever their exec root is.
 const SOCKETS: &str = "/run/docker/plugins";
@@ -116,53 +112,14 @@ struct GrpcPlugin(Channel);
 #[async_trait]
 impl Plugin for GrpcPlugin {
     async fn call(&self, path: &'static str, request: Bytes) -> Result<Bytes, Status> {
-        let mut client = Grpc::new(self.0.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX);
-        client.ready().await.map_err(unavailable)?;
-        match client.unary(Request::new(request), PathAndQuery::from_static(path), RawCodec).await {
-            Ok(response) => Ok(response.into_inner()),
+        let client = Grpc::new(self.0.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX);
+        match call_encoded(client, path, request).await {
             // Only an error of the connection has a source. The call may have taken effect.
             Err(status) if std::error::Error::source(&status).is_some() => {
                 Err(unavailable(skep_ca::error_text::of_call(&status)))
             }
-            Err(status) => Err(status),
+            result => result,
         }
-    }
-}
-
-/// Passes encoded messages unchanged.
-struct RawCodec;
-
-impl Codec for RawCodec {
-    type Encode = Bytes;
-    type Decode = Bytes;
-    type Encoder = RawCodec;
-    type Decoder = RawCodec;
-
-    fn encoder(&mut self) -> RawCodec {
-        RawCodec
-    }
-
-    fn decoder(&mut self) -> RawCodec {
-        RawCodec
-    }
-}
-
-impl Encoder for RawCodec {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn encode(&mut self, message: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.put(message);
-        Ok(())
-    }
-}
-
-impl Decoder for RawCodec {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
     }
 }
 

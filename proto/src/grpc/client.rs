@@ -15,9 +15,10 @@ use tonic::{
         http::uri::PathAndQuery,
         tokio_stream::{Stream, StreamExt as _},
     },
+    transport::Channel,
 };
 
-use super::message::{Outgoing, Wire, WireCodec, decode};
+use super::message::{Encoded, Outgoing, Wire, WireCodec, decode};
 
 /// Makes calls over the connection `T`. Each takes the path of its method: `/SERVICE/METHOD`.
 #[derive(Clone, Debug)]
@@ -88,6 +89,16 @@ where
         request.extensions_mut().insert(GrpcMethod::new(service, method));
         Ok(request)
     }
+}
+
+/// Makes a unary call whose messages the caller encodes and decodes.
+pub async fn call_encoded(
+    client: Grpc<Channel>,
+    path: &'static str,
+    request: Bytes,
+) -> Result<Bytes, Status> {
+    let request = Request::new(Encoded(request).into());
+    Ok(Caller(client).unary_bytes(path, request).await?.into_inner())
 }
 
 fn decoded<R: Wire>(response: Response<Bytes>) -> Result<Response<R>, Status> {

@@ -1,6 +1,6 @@
 //! Requests and responses behind one type, and their codec.
 
-use bytes::{Buf as _, Bytes};
+use bytes::{Buf as _, BufMut as _, Bytes};
 use prost::{DecodeError, Message};
 use tonic::{
     Status,
@@ -52,6 +52,21 @@ trait Encode: Send + Sync {
 impl<M: Message> Encode for M {
     fn encode_into(&mut self, buffer: &mut EncodeBuf<'_>) {
         encode(self, buffer);
+    }
+}
+
+/// A message that passes unchanged.
+pub(crate) struct Encoded(pub Bytes);
+
+impl Encode for Encoded {
+    fn encode_into(&mut self, buffer: &mut EncodeBuf<'_>) {
+        buffer.put_slice(&self.0);
+    }
+}
+
+impl From<Encoded> for Outgoing {
+    fn from(message: Encoded) -> Outgoing {
+        Outgoing(Box::new(message))
     }
 }
 

@@ -146,7 +146,7 @@ async fn inspect(
 ) -> Answer {
     let local = local::answer(context.clone(), request).await;
     if local.as_ref().map_or_else(ApiError::status, Response::status) == StatusCode::NOT_FOUND
-        && let Ok(Some(volume)) = find(&context, version, &id).await
+        && let Some(volume) = find(&context, version, &id).await?
     {
         return Ok(Json(shapes::Volume::from(&volume)).into_response());
     }

@@ -66,9 +66,13 @@ impl Admission {
         };
         let reported = async { while described().is_none() && nodes.next().await.is_ok() {} };
         let _ = tokio::time::timeout(DESCRIPTION_TIMEOUT, reported).await;
-        described()
-            .map_or(Ok(()), |node| check_manager(&node))
-            .map_err(|old| Status::failed_precondition(old.to_string()))
+        let node = described().ok_or_else(|| {
+            Status::failed_precondition(
+                "the swarm has cluster volumes, and this engine has not reported whether it can \
+                 store them; join as a worker, then promote the node",
+            )
+        })?;
+        check_manager(&node).map_err(|old| Status::failed_precondition(old.to_string()))
     }
 
     /// Makes the group one that the manager at `addr` can be a member of.

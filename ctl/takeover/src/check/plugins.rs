@@ -25,3 +25,34 @@ pub fn missing(inventory: &Inventory) -> Vec<Finding> {
     });
     findings.collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use skep_proto::swarmkit::{Driver, Node, PluginDescription, Secret, SecretSpec};
+
+    use super::*;
+    use crate::check::samples::{Sample, brief};
+
+    #[test]
+    fn only_managers_without_a_plugin_in_use_are_named() {
+        let install = |node: &mut Node| {
+            let engine = node.description.get_or_insert_default().engine.get_or_insert_default();
+            engine.plugins.push(PluginDescription {
+                r#type: "secretprovider".into(),
+                name: "vault:latest".into(),
+            });
+        };
+        let mut inventory = Sample::default()
+            .manager("m1")
+            .last_node(install)
+            .manager("m2")
+            .worker("w1")
+            .inventory();
+        assert!(missing(&inventory).is_empty());
+
+        let driver = Some(Driver { name: "vault".into(), ..Default::default() });
+        let spec = Some(SecretSpec { driver, ..Default::default() });
+        inventory.secrets.push(Secret { spec, ..Default::default() });
+        assert_eq!(brief(&missing(&inventory)), ["secret-driver Warning: id-m2"]);
+    }
+}

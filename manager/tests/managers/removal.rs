@@ -52,6 +52,29 @@ async fn a_demoted_manager_becomes_a_worker_and_gets_a_new_raft_id_when_promoted
 }
 
 #[tokio::test]
+async fn a_manager_that_is_demoted_and_promoted_while_down_waits_for_no_worker_certificate() {
+    let mut cluster = cluster(3).await;
+    let leader = cluster.leader().await.unwrap();
+    let [keeper, demoted] = cluster.managers.get_disjoint_mut([leader, (leader + 1) % 3]).unwrap();
+    let (id, old_raft_id) = (node_id(demoted).await, raft_id(demoted).await);
+    demoted.kill();
+    for role in [NodeRole::Worker, NodeRole::Manager] {
+        update_node(keeper, &id, |spec| spec.set_desired_role(role)).await.unwrap();
+        let has_role = async |keeper: &Skepd| {
+            let nodes = keeper.nodes().await.map_err(|status| status.to_string())?;
+            let found = nodes.into_iter().find(|node| node.id == id && node.role() == role);
+            found.ok_or("it has the other role".to_owned())
+        };
+        keeper.wait_for("the role to change", SETTLE_LIMIT, has_role).await.unwrap();
+    }
+    demoted.restart().await.unwrap();
+    keeper.wait_until_ready(3, 3).await.unwrap();
+    demoted.wait_until_ready(3, 3).await.unwrap();
+    assert_ne!(raft_id(demoted).await, old_raft_id);
+    assert!(!demoted.log().contains("still has a manager certificate"));
+}
+
+#[tokio::test]
 async fn the_leader_can_be_demoted() {
     let cluster = cluster(3).await;
     let leader = cluster.leader().await.unwrap();

@@ -51,6 +51,7 @@ use skep_proto::{
     swarmkit,
 };
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
 pub use address::is_specific;
@@ -246,6 +247,8 @@ pub enum NodeExit {
 
 /// A node of a cluster.
 pub struct Node {
+    /// Cancelled when the node begins to leave the swarm.
+    leaving: CancellationToken,
     security: SecurityConfig,
     key_file: KeyFile,
     remotes: Arc<Remotes>,
@@ -433,6 +436,7 @@ impl Node {
     /// removes the member, as far as others can be reached and the quorum allows it. Bounded in
     /// time; errors are ignored.
     pub async fn leave_raft_group(&self) {
+        self.leaving.cancel();
         if let Some(manager) = self.manager() {
             manager.leave_raft_group().await;
         }

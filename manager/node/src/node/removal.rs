@@ -1,4 +1,7 @@
-//! Finds out whether the cluster has removed this node. Only the CA's answer counts.
+//! Finds out whether the cluster has removed this node, or wants it as a manager again. For a
+//! removal, only the CA's answer counts.
+
+use std::sync::Arc;
 
 use skep_agent::AgentState;
 use skep_api::removed::{self, NODE_REMOVED};
@@ -6,6 +9,7 @@ use skep_ca::{
     SecurityConfig,
     enroll::{self, EnrollError, Managers},
 };
+use skep_proto::swarmkit::{Node, NodeRole};
 use tokio::sync::watch;
 use tonic::Code;
 
@@ -33,6 +37,27 @@ pub(super) async fn removed_from_cluster(
             return std::future::pending().await;
         }
     }
+}
+
+/// Resolves when a session that begins after this call shows the node as a manager. A node that was
+/// demoted and promoted while it was down never gets a worker certificate.
+pub(super) fn promoted_again(mut session: watch::Receiver<AgentState>) -> impl Future<Output = ()> {
+    let before = session.borrow().clone();
+    let is_promoted = move |state: &AgentState| {
+        let is_new = state.session_id != before.session_id
+            && state.node.as_ref().map(Arc::as_ptr) != before.node.as_ref().map(Arc::as_ptr);
+        is_new && state.node.as_deref().is_some_and(is_manager)
+    };
+    async move {
+        if session.wait_for(is_promoted).await.is_err() {
+            std::future::pending().await
+        }
+    }
+}
+
+fn is_manager(node: &Node) -> bool {
+    node.role() == NodeRole::Manager
+        && node.spec.as_ref().is_some_and(|spec| spec.desired_role() == NodeRole::Manager)
 }
 
 /// Asks the CA, over verified TLS, whether the cluster still has this node. Returns the reason if

@@ -9,7 +9,7 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use skep_agent::{Agent, Remotes};
+use skep_agent::{Agent, AgentState, Remotes};
 use skep_ca::{
     Clock, Credentials, KeyFile, Role, RootCa, SecurityConfig, connect,
     enroll::{self, Managers},
@@ -28,7 +28,7 @@ use super::{
     manager::{ManagerConfig, ManagerExit, ManagerStart, ManagerTask},
     port::PortBinder,
     remote::Remote,
-    removal::{removal_reason, removed_from_cluster},
+    removal::{promoted_again, removal_reason, removed_from_cluster},
 };
 use crate::config::Config;
 
@@ -86,6 +86,7 @@ pub async fn start(
         manager: manager_tx,
         local: local_tx,
         manager_error: manager_error_tx,
+        leaving: CancellationToken::new(),
     };
     let first = match first {
         Some(FirstManager { start, remote }) => {
@@ -133,6 +134,7 @@ pub async fn start(
         remotes: Arc::clone(remotes),
         manager,
         agent: agent.watch(),
+        leaving: supervisor.leaving.clone(),
         manager_error,
         advertise: advertise.clone(),
     });
@@ -148,6 +150,8 @@ struct Supervisor {
     local: watch::Sender<Option<Channel>>,
     /// Why the manager of this node does not run.
     manager_error: watch::Sender<Option<String>>,
+    /// Cancelled when the node begins to leave the swarm.
+    leaving: CancellationToken,
 }
 
 impl Supervisor {
@@ -174,7 +178,7 @@ impl Supervisor {
         });
         let stop = stop.child_token();
         let exit = {
-            let following = self.follow_role(first, &*managers, &renewals, &stop);
+            let following = self.follow_role(first, session.clone(), &*managers, &renewals, &stop);
             tokio::pin!(following);
             let removed = async {
                 tokio::select! {
@@ -208,6 +212,7 @@ impl Supervisor {
     async fn follow_role(
         &self,
         first: Option<ManagerTask>,
+        session: watch::Receiver<AgentState>,
         managers: &dyn Managers,
         renewals: &Renewals,
         stop: &CancellationToken,
@@ -290,10 +295,15 @@ impl Supervisor {
                     Err(error) => return NodeExit::Failed { error: format!("{reason}; {error}") },
                 },
                 ManagerExit::Removed => {
+                    let promoted = promoted_again(session.clone());
                     if let Err(error) = self.archive().await {
                         return NodeExit::Failed { error: error.to_string() };
                     }
-                    if let Some(reason) = self.await_worker_role(managers, renewals, stop).await {
+                    let removal = tokio::select! {
+                        reason = self.await_worker_role(managers, renewals, stop) => reason,
+                        () = promoted, if !self.leaving.is_cancelled() => None,
+                    };
+                    if let Some(reason) = removal {
                         return NodeExit::Removed { reason };
                     }
                 }

@@ -102,6 +102,7 @@ reads! {
     list_secrets(ListSecretsRequest) -> ListSecretsResponse = "ListSecrets";
     get_config(GetConfigRequest) -> GetConfigResponse = "GetConfig";
     list_configs(ListConfigsRequest) -> ListConfigsResponse = "ListConfigs";
+    list_volumes(ListVolumesRequest) -> ListVolumesResponse = "ListVolumes";
     list_clusters(ListClustersRequest) -> ListClustersResponse = "ListClusters";
 }
 

@@ -275,5 +275,9 @@ fn faults(leader: &Machine, follower: &Machine, worker: &Machine) {
     session.send("killed\n");
     session.expect("killed");
     assert_eq!(follower.sh("skep exec shop_web.1 echo without a quorum"), "without a quorum");
+    // Compose creates a local volume after this answer.
+    let missing =
+        follower.sh("curl -s --unix-socket /run/skep/docker.sock http://skep/volumes/none");
+    assert!(missing.contains("no such volume"), "{missing}");
     open_calls(1);
 }

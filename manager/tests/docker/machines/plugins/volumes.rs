@@ -206,6 +206,7 @@ async fn takeover_and_undo_keep_a_container_with_a_volume_and_a_secret() {
     let plan = managers[0].skep(&["service", "update", "--dry-run", &elsewhere, "db"]).unwrap();
     assert!(!plan.contains("pending"), "{plan}");
     managers[0].skep(&["node", "drain", "--wait=2m", first.host().name()]).unwrap();
+    assert!(!swarm.storage.state().disks["id-data"].mounted.contains(first.host().name()));
     let second = swarm.next_writer().unwrap();
 
     managers[0].skep(&["takeover", "undo", "--yes"]).unwrap();

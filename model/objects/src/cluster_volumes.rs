@@ -95,7 +95,10 @@ pub fn of_task<'t>(tables: &'t Tables, task: &Task) -> impl Iterator<Item = &'t 
 
 /// The host name of an engine that cannot read the raft log of a swarm with cluster volumes.
 #[derive(Debug, thiserror::Error)]
-#[error("a manager on {0} cannot store cluster volumes; upgrade its Docker Engine to 23 or later")]
+#[error(
+    "a manager on {0} cannot store cluster volumes; upgrade its Docker Engine to 23 or later, or \
+     demote or remove the node"
+)]
 pub struct EngineTooOld(String);
 
 /// Checks that the node can be a manager of a swarm with cluster volumes.

@@ -54,7 +54,7 @@ pub fn volume_spec(spec: &Option<VolumeSpec>) -> Checked<&VolumeSpec> {
     if let Some(capacity) = &spec.capacity_range {
         let (least, most) = (capacity.required_bytes, capacity.limit_bytes);
         ensure(least >= 0 && most >= 0 && (most == 0 || least <= most), || {
-            format!("volume: a capacity of at least {least} and at most {most} bytes cannot be")
+            format!("volume: invalid capacity: {least} bytes required, limit {most}")
         })?;
     }
     Ok(spec)
@@ -114,7 +114,7 @@ mod tests {
             (VolumeSpec { capacity_range: range(2, 0), ..volume() }, "ok"),
             (
                 VolumeSpec { capacity_range: range(2, 1), ..volume() },
-                "volume: a capacity of at least 2 and at most 1 bytes cannot be",
+                "volume: invalid capacity: 2 bytes required, limit 1",
             ),
         ] {
             assert_eq!(says(volume_spec(&Some(spec))), expected);

@@ -28,7 +28,7 @@ pub fn missing(inventory: &Inventory) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use skep_proto::swarmkit::{Driver, Node, PluginDescription, Secret, SecretSpec};
+    use skep_proto::swarmkit::{Driver, Node, NodeRole, PluginDescription, Secret, SecretSpec};
 
     use super::*;
     use crate::check::samples::{Sample, brief};
@@ -48,6 +48,7 @@ mod tests {
             .manager("m2")
             .worker("w1")
             .inventory();
+        inventory.nodes[..2].iter_mut().for_each(|node| node.set_role(NodeRole::Manager));
         assert!(missing(&inventory).is_empty());
 
         let driver = Some(Driver { name: "vault".into(), ..Default::default() });

@@ -102,8 +102,7 @@ impl Lists {
         }
         for round in &mut rounds {
             forget_peak(pid)?;
-            let listers =
-                Listers::start(&follower.control().with_file_name("docker.sock"), self.listers);
+            let listers = Listers::start(&follower.docker_socket(), self.listers);
             sleep(self.window).await;
             let lists = listers.stop();
             eprintln!("{name}: {} lists, {} failed", lists.answered, lists.failed);

@@ -25,6 +25,7 @@ mod scale;
 mod stacks;
 mod statistics;
 mod target;
+mod train;
 mod users;
 mod volumes;
 mod waits;
@@ -72,6 +73,8 @@ enum Command {
     Samples(samples::Samples),
     /// Compare the example key/value store with etcd: requests per second, latency and CPU
     Kv(kv::Kv),
+    /// Run the mixed load that profile-guided optimization is trained on
+    Train(train::Train),
     /// Run the simulated workers of `scale`
     #[command(hide = true)]
     Workers(scale::Workers),
@@ -94,6 +97,7 @@ async fn main() -> ExitCode {
             Command::Volumes(volumes) => tokio::task::spawn_blocking(|| volumes.run()).await?,
             Command::Samples(samples) => samples.run().await,
             Command::Kv(kv) => kv.run().await,
+            Command::Train(train) => train.run().await,
             Command::Workers(workers) => workers.run().await,
         }
     };

@@ -167,6 +167,11 @@ impl Skepd {
         control_socket(self.dir.path())
     }
 
+    /// The socket of Docker's API.
+    pub fn docker_socket(&self) -> PathBuf {
+        self.control().with_file_name("docker.sock")
+    }
+
     /// The state folder, to read it, or to damage it while the daemon is stopped.
     pub fn state_dir(&self) -> PathBuf {
         self.dir.path().join(options::STATE)

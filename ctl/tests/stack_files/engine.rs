@@ -125,7 +125,7 @@ fn start_skepd() -> (PathBuf, Swarm) {
         skepd.wait_until_active().await.unwrap();
         skepd
     });
-    let socket = skepd.control().with_file_name("docker.sock");
+    let socket = skepd.docker_socket();
     (socket, Swarm::Skepd { _daemon: Box::new(skepd), _runtime: runtime })
 }
 

@@ -1,5 +1,5 @@
-//! `skep-bench exec`: a command in a task on a worker, through a follower, beside `docker exec` on
-//! that worker.
+//! `skep-bench exec`: commands and copies in a task on a worker, through a follower, beside Docker's
+//! on that worker.
 
 use std::{
     path::{Path, PathBuf},
@@ -49,7 +49,10 @@ impl Exec {
         let _daemons = form_swarm(&skepd, machines)?;
         let container = worker.sh("docker ps -q")?;
         sleep(IDLE_DURATION);
-        println!("idle worker: {}", worker.memory("VmRSS")?);
+        for (name, machine) in [("leader", leader), ("follower", follower), ("worker", worker)] {
+            let (all, own) = (machine.memory("VmRSS")?, machine.memory("RssAnon")?);
+            println!("idle {name}: {all}, of which {own} are not pages of files");
+        }
 
         let clients = [
             ("local docker exec", worker, format!("docker exec -i {container}")),
@@ -86,6 +89,7 @@ impl Exec {
                 .context("--rounds must be at least 1")?;
             println!("{name}: {starts:.0} ms for `true`, {rates:.0} MiB/s in and out");
         }
+        self.copies(worker, follower, &container)?;
         println!(
             "peak: follower {}, worker {}",
             follower.memory("VmHWM")?,
@@ -98,6 +102,33 @@ impl Exec {
             follower.memory("VmHWM")?,
             worker.memory("VmHWM")?
         );
+        Ok(())
+    }
+
+    /// Copies the file `data` of each machine into the container, and back.
+    fn copies(
+        &self,
+        worker: Machine<'_>,
+        follower: Machine<'_>,
+        container: &str,
+    ) -> anyhow::Result<()> {
+        let clients = [
+            ("local docker cp", worker, "docker", container),
+            ("skep cp", follower, "skep", "web"),
+        ];
+        let mut rates = [const { Vec::new() }; 2];
+        for _ in 0..self.rounds {
+            for ((_, machine, program, task), rates) in clients.iter().zip(&mut rates) {
+                let line =
+                    format!("{program} cp data {task}:/data && {program} cp {task}:/data copy");
+                rates.push(f64::from(self.mebibytes) / machine.timed(&line)?.0);
+                machine.sh("cmp data copy && rm copy").context("a copy is damaged")?;
+                worker.sh(&format!("docker exec {container} rm /data"))?;
+            }
+        }
+        for ((name, ..), rates) in clients.iter().zip(rates) {
+            println!("{name}: {:.0} MiB/s in and out", Summary::of(rates).context("no rounds")?);
+        }
         Ok(())
     }
 }

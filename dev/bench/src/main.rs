@@ -65,7 +65,7 @@ enum Command {
     DockerApi(docker_api::DockerApi),
     /// Measure the commands for a large stack
     Stacks(stacks::Stacks),
-    /// Compare exec through a follower with a local docker exec, on real engines; needs root
+    /// Compare exec and cp through a follower with local ones, on real engines; needs root
     Exec(exec::Exec),
     /// Compare moves of volumes with rsync, on real engines; needs root
     Volumes(volumes::Volumes),

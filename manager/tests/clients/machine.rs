@@ -45,7 +45,7 @@ impl Machine {
 
     /// The socket of Docker's API that clients use.
     pub fn socket(&self) -> PathBuf {
-        self.skepd.control().with_file_name("docker.sock")
+        self.skepd.docker_socket()
     }
 
     /// The value of `DOCKER_HOST`.

@@ -158,7 +158,7 @@ fn the_socket_gets_the_access_of_a_late_engine_unless_a_group_is_set() {
 async fn empty_directories_are_replaced_by_the_sockets() {
     let mut daemon = start("manager").await;
     daemon.stop().await.unwrap();
-    let docker = daemon.control().with_file_name("docker.sock");
+    let docker = daemon.docker_socket();
     fs::create_dir(&docker).unwrap();
     fs::create_dir(daemon.control()).unwrap();
     daemon.restart().await.unwrap();

@@ -5018,7 +5018,7 @@ pub struct NodeDrain {
     /// Whether it is being emptied.
     #[prost(bool, tag = "3")]
     pub draining: bool,
-    /// Tasks on it that have not ended.
+    /// Tasks on it that have not ended, and cluster volumes that it has not unmounted.
     #[prost(uint64, tag = "4")]
     pub tasks_left: u64,
     #[prost(message, optional, tag = "5")]

@@ -9,6 +9,7 @@ use skep_ca::{
     SecurityConfig,
     enroll::{self, EnrollError, Managers},
 };
+use skep_objects::node::desired_role;
 use skep_proto::swarmkit::{Node, NodeRole};
 use tokio::sync::watch;
 use tonic::Code;
@@ -56,8 +57,7 @@ pub(super) fn promoted_again(mut session: watch::Receiver<AgentState>) -> impl F
 }
 
 fn is_manager(node: &Node) -> bool {
-    node.role() == NodeRole::Manager
-        && node.spec.as_ref().is_some_and(|spec| spec.desired_role() == NodeRole::Manager)
+    node.role() == NodeRole::Manager && desired_role(node) == NodeRole::Manager
 }
 
 /// Asks the CA, over verified TLS, whether the cluster still has this node. Returns the reason if

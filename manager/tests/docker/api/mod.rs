@@ -71,7 +71,7 @@ fn side(socket: &Path, manager: &DockerHost, worker: &DockerHost) -> Side {
 
 /// The socket of a daemon's Engine API.
 pub fn socket(skepd: &Skepd) -> PathBuf {
-    skepd.control().with_file_name("docker.sock")
+    skepd.docker_socket()
 }
 
 /// Runs a script on both sides, and fails if they differ in a way that it does not list.

@@ -18,7 +18,7 @@ pub type Answer = (u16, String);
 
 /// The socket of a manager.
 pub fn socket(manager: &Skepd) -> PathBuf {
-    manager.control().with_file_name("docker.sock")
+    manager.docker_socket()
 }
 
 /// Sends a request, and reads the whole answer.

@@ -1,5 +1,5 @@
-//! `skep-bench exec`: commands and copies in a task on a worker, through a follower, beside Docker's
-//! on that worker.
+//! `skep-bench exec`: commands and copies in a task on a worker, through a follower, beside
+//! Docker's on that worker.
 
 use std::{
     path::{Path, PathBuf},

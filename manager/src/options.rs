@@ -62,12 +62,6 @@ pub struct DaemonOptions {
     /// Unix socket for operators, created with mode 0600.
     #[arg(long, env = "SKEP_CONTROL", value_name = "PATH", default_value = DEFAULT_CONTROL)]
     pub control: PathBuf,
-    /// How Docker's Engine API is served.
-    #[command(flatten)]
-    pub docker: DockerOptions,
-    /// Backups at regular times.
-    #[command(flatten)]
-    pub backups: BackupOptions,
     /// Serve Prometheus metrics on http://ADDR/metrics [default: off].
     #[arg(long, env = "SKEP_METRICS", value_name = "ADDR", value_parser = socket_addr)]
     pub metrics: Option<SocketAddr>,
@@ -122,6 +116,13 @@ pub struct DaemonOptions {
     /// permanently lost quorum; use it for one start only.
     #[arg(long, env = "SKEP_FORCE_NEW_CLUSTER", value_parser = BoolishValueParser::new(), conflicts_with_all = ["init", "join"])]
     pub force_new_cluster: bool,
+    // A heading of the help applies to all later fields, so those with one come last.
+    /// How Docker's Engine API is served.
+    #[command(flatten)]
+    pub docker: DockerOptions,
+    /// Backups at regular times.
+    #[command(flatten)]
+    pub backups: BackupOptions,
 }
 
 /// Options of Docker's Engine API, for `docker` and other clients of it.

@@ -31,7 +31,7 @@ pub struct Create {
 }
 
 /// What the operator is told if nothing seals the backup.
-const OPEN: &str = "Warning: the backup is not sealed: who can read it controls the swarm and reads its secrets; use --passphrase-file";
+const OPEN: &str = "Warning: the backup is not sealed: anyone who can read it controls the swarm and reads its secrets; use --passphrase-file";
 
 impl Create {
     /// Writes the backup.

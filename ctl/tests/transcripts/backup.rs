@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use crate::support::{FakeDaemon, World, transcript};
 
 /// The warning about a backup without a passphrase.
-const OPEN: &str = "! Warning: the backup is not sealed: who can read it controls the swarm and reads its secrets; use \
+const OPEN: &str = "! Warning: the backup is not sealed: anyone who can read it controls the swarm and reads its secrets; use \
     --passphrase-file\n";
 
 /// A daemon with a config, and the path of a file beside its socket.

@@ -37,7 +37,7 @@ struct Options {
     /// Build programs that run on any Linux with glibc 2.17 or newer; needs cargo-zigbuild.
     #[arg(long, value_name = "ARCHITECTURE", value_parser = ["x86_64", "aarch64"], conflicts_with = "programs")]
     portable: Option<String>,
-    /// Use profile-guided optimization: skepd is faster and smaller, and is built twice.
+    /// Use profile-guided optimization: skepd is faster, and is built twice.
     #[arg(long, conflicts_with = "programs")]
     pgo: bool,
     /// Folder for the packages.

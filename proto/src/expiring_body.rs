@@ -93,7 +93,7 @@ where
         let unsent = self.0.lock();
         let size = unsent
             .as_ref()
-            .and_then(|own| Some(own.body.size_hint().exact()? + own.rest.len() as u64));
+            .and_then(|unsent| Some(unsent.body.size_hint().exact()? + unsent.rest.len() as u64));
         size.map_or_else(SizeHint::default, SizeHint::with_exact)
     }
 }

@@ -24,7 +24,8 @@ pub fn needs_local_data(service: &Service) -> bool {
 
 /// Whether the tasks of a service with this spec have local data that it needs.
 pub fn spec_needs_local_data(spec: &ServiceSpec) -> bool {
-    let label = spec.annotations.as_ref().and_then(|own| own.labels.get(LOCAL_DATA_LABEL));
+    let label =
+        spec.annotations.as_ref().and_then(|annotations| annotations.labels.get(LOCAL_DATA_LABEL));
     label.is_none_or(|value| value.trim() != DISPOSABLE)
         && spec.task.as_ref().is_some_and(|task| !local_data(task).is_empty())
 }

@@ -107,9 +107,9 @@ impl Grant {
 
     /// Whether its role has the permission.
     pub fn has(&self, permission: Permission) -> bool {
-        self.role().permission().is_some_and(|own| match permission {
-            Permission::Exec => matches!(own, Permission::Exec | Permission::Administer),
-            _ => own >= permission,
+        self.role().permission().is_some_and(|granted| match permission {
+            Permission::Exec => matches!(granted, Permission::Exec | Permission::Administer),
+            _ => granted >= permission,
         })
     }
 

@@ -28,7 +28,7 @@ impl VolumeOperation {
 
     /// Whether this volume is one of its volumes.
     pub fn concerns(&self, name: &str) -> bool {
-        self.volumes.iter().any(|own| own == name)
+        self.volumes.iter().any(|volume| volume == name)
     }
 
     /// What it does, such as `a move to node-2`.

@@ -12,9 +12,9 @@ pub(crate) fn matches<T: Object>(object: &T, by: &By) -> bool {
         By::Or(any) => any.iter().any(|by| object.matches(by)),
         By::Id(id) => object.id() == id.as_str(),
         By::IdPrefix(prefix) => object.id().starts_with(prefix.as_str()),
-        By::Name(name) => object.name().is_some_and(|own| lower(&own) == lower(name)),
+        By::Name(name) => object.name().is_some_and(|found| lower(&found) == lower(name)),
         By::NamePrefix(prefix) => {
-            object.name().is_some_and(|own| lower(&own).starts_with(&*lower(prefix)))
+            object.name().is_some_and(|found| lower(&found).starts_with(&*lower(prefix)))
         }
         By::Custom { key, value } => indices().iter().any(|e| e.key == *key && e.val == *value),
         By::CustomPrefix { key, value_prefix } => {

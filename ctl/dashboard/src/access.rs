@@ -151,7 +151,7 @@ impl Sessions {
     pub fn start(&self, user: Option<Arc<User>>, now: Instant) -> Zeroizing<String> {
         let mut state = self.lock();
         let is_same = |session: &Session| {
-            session.user.as_ref().map(|own| own.name()) == user.as_ref().map(|own| own.name())
+            session.user.as_ref().map(|user| user.name()) == user.as_ref().map(|user| user.name())
         };
         let max = if user.is_some() { USER_SESSIONS_MAX } else { SESSIONS_MAX };
         if state.sessions.iter().filter(|session| is_same(session)).count() >= max

@@ -23,10 +23,10 @@ const RETURN_KEY = 'skep-return';
  * @param {string} [stack]
  */
 export const may = (permission, stack = '') =>
-  access.permissions.some(([own, where]) => own === permission && (!where || where === stack));
+  access.permissions.some(([granted, where]) => granted === permission && (!where || where === stack));
 
 /** Whether it has a permission in any stack. @param {string} permission */
-export const maySomewhere = (permission) => access.permissions.some(([own]) => own === permission);
+export const maySomewhere = (permission) => access.permissions.some(([granted]) => granted === permission);
 
 /** What the server says of this browser. */
 export async function readSession() {

@@ -137,7 +137,7 @@ impl Settings {
         };
         files.sort();
         let with_extension = |wanted: &'static str| {
-            files.iter().filter(move |path| path.extension().is_some_and(|own| own == wanted))
+            files.iter().filter(move |path| path.extension().is_some_and(|found| found == wanted))
         };
         let mut roots = rustls_native_certs::load_native_certs().certs;
         for path in with_extension("crt") {

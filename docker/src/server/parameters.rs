@@ -132,7 +132,7 @@ impl Filters {
     /// Whether `labels` has every `KEY` and `KEY=VALUE` of the filter.
     pub fn all_labels_in(&self, name: &str, labels: &BTreeMap<String, String>) -> bool {
         self.0.get(name).into_iter().flatten().all(|label| match label.split_once('=') {
-            Some((key, value)) => labels.get(key).is_some_and(|own| own == value),
+            Some((key, value)) => labels.get(key).is_some_and(|found| found == value),
             None => labels.contains_key(label),
         })
     }

@@ -74,7 +74,7 @@ pub const ROUTES: &[(&str, &str, Permission)] = &[
 
 /// The permission for a request whose path is canonical and has no version.
 pub fn needed(method: &Method, path: &str) -> Permission {
-    let route = ROUTES.iter().find(|(own, pattern, _)| method == own && matches(pattern, path));
+    let route = ROUTES.iter().find(|(verb, pattern, _)| method == verb && matches(pattern, path));
     route.map_or(Administer, |(_, _, permission)| *permission)
 }
 

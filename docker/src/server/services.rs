@@ -191,11 +191,12 @@ async fn create(
     let of_image = pull::prepare(&context, version, &mut task, pull::options(&headers)).await;
     spec.task = Some(task.into());
     let warnings = warnings(of_image, &spec);
-    let service = if spec.annotations.as_ref().is_some_and(|own| own.name.is_empty()) {
-        create_with_random_name(&mut swarm, spec).await?
-    } else {
-        create_with_spec(&mut swarm, spec).await?
-    };
+    let service =
+        if spec.annotations.as_ref().is_some_and(|annotations| annotations.name.is_empty()) {
+            create_with_random_name(&mut swarm, spec).await?
+        } else {
+            create_with_spec(&mut swarm, spec).await?
+        };
     deploy.after_write(&context).await?;
     let mut created = json!({ "ID": service.id });
     if let Some(warnings) = warnings {

@@ -56,7 +56,7 @@ fn replace_sources(host: &mut Value, socket: &str) -> bool {
 /// The engine ignores the case of field names.
 fn field<'v>(object: &'v mut Value, name: &str) -> Option<&'v mut Value> {
     let mut fields = object.as_object_mut()?.iter_mut();
-    fields.find(|(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+    fields.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
 }
 
 fn items<'v>(object: &'v mut Value, name: &str) -> impl Iterator<Item = &'v mut Value> {

@@ -66,7 +66,10 @@ async fn find(
     version: ApiVersion,
     given: &str,
 ) -> Result<Option<Volume>, ApiError> {
-    Ok(all(context, version).await?.into_iter().find(|own| own.id == given || name(own) == given))
+    Ok(all(context, version)
+        .await?
+        .into_iter()
+        .find(|volume| volume.id == given || name(volume) == given))
 }
 
 /// Whether the engine has the volume at this path.
@@ -109,8 +112,9 @@ fn append(answer: &mut Value, field: &str, more: impl IntoIterator<Item = Value>
 
 /// No cluster volume is dangling: cleanup scripts remove what that filter lists.
 fn matches(filters: &Filters, volume: &shapes::Volume) -> bool {
-    let is_in_name =
-        |pattern: &str| regex_lite::Regex::new(pattern).is_ok_and(|own| own.is_match(&volume.name));
+    let is_in_name = |pattern: &str| {
+        regex_lite::Regex::new(pattern).is_ok_and(|regex| regex.is_match(&volume.name))
+    };
     filters.allows("name", is_in_name)
         && filters.allows("driver", |driver| is_same(driver, &volume.driver))
         && filters.allows("dangling", |value| matches!(value, "0" | "false"))

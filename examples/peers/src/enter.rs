@@ -274,9 +274,10 @@ fn joined(folder: &mut Folder, reply: JoinReply) -> Result<Start, EnterError> {
     };
     let members: Vec<_> = reply.members.into_iter().map(member).collect();
     let own = members.iter().find(|member| member.raft_id.0 == reply.raft_id).cloned();
-    let own = own.filter(|own| own.raft_id.0 != 0 && reply.cluster != 0).ok_or_else(|| {
-        EnterError::Others("the leader's answer lacks this member's id".to_owned())
-    })?;
+    let own =
+        own.filter(|member| member.raft_id.0 != 0 && reply.cluster != 0).ok_or_else(|| {
+            EnterError::Others("the leader's answer lacks this member's id".to_owned())
+        })?;
     folder.change(|identity| identity.cluster = Some(reply.cluster))?;
     tracing::info!("joining group {:016x} as member {}", reply.cluster, own.raft_id);
     Ok(Start::Join { own, members })

@@ -204,7 +204,8 @@ impl Group {
         let mut said = enter::WaitLog::default();
         loop {
             let status = self.node.status();
-            let moved = status.members.get(status.own).is_some_and(|own| own.addr != setup.addr);
+            let moved =
+                status.members.get(status.own).is_some_and(|member| member.addr != setup.addr);
             if !moved && status.leader.is_some() {
                 return;
             }

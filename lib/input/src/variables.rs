@@ -8,7 +8,7 @@ use clap::Command;
 /// systemd units cannot unset one.
 pub fn without_empty_variables(command: Command) -> Command {
     let subcommands: Vec<String> =
-        command.get_subcommands().map(|own| own.get_name().to_owned()).collect();
+        command.get_subcommands().map(|subcommand| subcommand.get_name().to_owned()).collect();
     let command = command.mut_args(|argument| {
         let is_empty =
             |name| env::var_os(name).is_some_and(|value| value.to_string_lossy().trim().is_empty());

@@ -80,7 +80,9 @@ pub fn users_on<'t>(
 ) -> impl Iterator<Item = &'t Arc<Task>> + use<'t> {
     let node = node_id.parse().ok().filter(|id| tables.get::<Node>(id).is_some());
     let tasks = node.into_iter().flat_map(|id| tables.find::<Task>(By::Node(id)));
-    tasks.filter(|task| is_on_worker(task) && task.volumes.iter().any(|own| own.id == volume.id))
+    tasks.filter(|task| {
+        is_on_worker(task) && task.volumes.iter().any(|attachment| attachment.id == volume.id)
+    })
 }
 
 /// The tasks that may be using the volume.

@@ -232,7 +232,8 @@ pub struct Constraints(Vec<Constraint>);
 impl Constraints {
     /// Those of a task's spec. Invalid ones, which no manager accepts, allow every node.
     pub fn of(spec: &TaskSpec) -> Constraints {
-        let parsed = spec.placement.as_ref().map(|own| Constraints::parse(&own.constraints));
+        let parsed =
+            spec.placement.as_ref().map(|placement| Constraints::parse(&placement.constraints));
         parsed.and_then(Result::ok).unwrap_or_default()
     }
 

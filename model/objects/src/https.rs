@@ -124,10 +124,12 @@ pub fn router_names(spec: &ServiceSpec) -> impl Iterator<Item = String> {
 /// The labels of HTTP routers, with keys such as `web.rule`. Traefik reads them without case.
 fn router_labels(spec: &ServiceSpec) -> impl Iterator<Item = (String, &str)> {
     const PREFIX: &str = "traefik.http.routers.";
-    spec.annotations.iter().flat_map(|own| &own.labels).filter_map(|(key, value)| {
-        let (start, rest) = key.split_at_checked(PREFIX.len())?;
-        start.eq_ignore_ascii_case(PREFIX).then(|| (rest.to_ascii_lowercase(), value.as_str()))
-    })
+    spec.annotations.iter().flat_map(|annotations| &annotations.labels).filter_map(
+        |(key, value)| {
+            let (start, rest) = key.split_at_checked(PREFIX.len())?;
+            start.eq_ignore_ascii_case(PREFIX).then(|| (rest.to_ascii_lowercase(), value.as_str()))
+        },
+    )
 }
 
 /// Whether tasks of this spec are proxies.

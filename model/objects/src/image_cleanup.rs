@@ -24,7 +24,7 @@ pub enum ImageCleanup {
 impl ImageCleanup {
     /// The setting of the swarm. A label that cannot be read removes nothing.
     pub fn of(tables: &Tables) -> ImageCleanup {
-        let text = cluster::get(tables).and_then(|own| cluster::label(own, LABEL));
+        let text = cluster::get(tables).and_then(|cluster| cluster::label(cluster, LABEL));
         text.and_then(|text| text.parse().ok()).unwrap_or(ImageCleanup::Off)
     }
 

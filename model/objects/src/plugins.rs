@@ -75,7 +75,10 @@ pub fn secret_driver(secret: &Secret) -> Option<&str> {
 pub fn driver_secrets(tables: &Tables, task: &Task) -> Vec<Arc<Secret>> {
     let runtime = task.spec.as_ref().and_then(|spec| spec.runtime.as_ref());
     let Some(Runtime::Container(container)) = runtime else { return Vec::new() };
-    let all = container.secrets.iter().filter_map(|own| tables.get_text::<Secret>(&own.secret_id));
+    let all = container
+        .secrets
+        .iter()
+        .filter_map(|reference| tables.get_text::<Secret>(&reference.secret_id));
     let mut secrets = Vec::from_iter(all.filter(|secret| secret_driver(secret).is_some()).cloned());
     secrets.sort_by(|one, other| one.id.cmp(&other.id));
     secrets.dedup_by(|one, other| one.id == other.id);

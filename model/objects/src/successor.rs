@@ -32,6 +32,8 @@ pub fn predecessor(task: &Task) -> Option<TaskId> {
 /// without removing its label.
 pub fn has_never_run(task: &Task) -> bool {
     let has_run = [TaskState::Running, TaskState::Complete, TaskState::Failed];
-    task.annotations.as_ref().is_some_and(|own| own.labels.contains_key(REPLACES_LABEL))
+    task.annotations
+        .as_ref()
+        .is_some_and(|annotations| annotations.labels.contains_key(REPLACES_LABEL))
         && !has_run.map(i32::from).contains(&state(task))
 }

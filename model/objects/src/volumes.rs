@@ -55,7 +55,7 @@ pub fn spec_name(spec: &ServiceSpec) -> &str {
 
 /// Whether the task has [`STOP_LABEL`].
 pub fn must_stop(task: &Task) -> bool {
-    task.annotations.as_ref().is_some_and(|own| own.labels.contains_key(STOP_LABEL))
+    task.annotations.as_ref().is_some_and(|annotations| annotations.labels.contains_key(STOP_LABEL))
 }
 
 /// All mounts of a spec.

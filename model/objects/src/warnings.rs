@@ -117,7 +117,8 @@ fn anonymous_volume(spec: &ServiceSpec) -> Option<String> {
 }
 
 fn two_writers(spec: &ServiceSpec) -> Option<String> {
-    let rolls_back_so = spec.rollback.is_some_and(|own| own.order() == UpdateOrder::StartFirst);
+    let rolls_back_so =
+        spec.rollback.is_some_and(|config| config.order() == UpdateOrder::StartFirst);
     let change = starts_first(spec).then_some("update").or(rolls_back_so.then_some("rollback"))?;
     let is_single = matches!(spec.mode, Some(Mode::Replicated(mode)) if mode.replicas <= 1);
     // Several replicas share a bind mount or a remote volume on purpose.

@@ -101,7 +101,7 @@ impl<'a> DataWarnings<'a> {
                 && self
                     .nodes(spec)
                     .take(2)
-                    .any(|own| self.nodes(other).any(|node| node.id != own.id))
+                    .any(|candidate| self.nodes(other).any(|node| node.id != candidate.id))
         };
         let other = spec_name(self.users.get(name)?.iter().find(may_be_apart)?);
         Some(format!(

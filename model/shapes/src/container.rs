@@ -153,10 +153,10 @@ pub struct Ulimit<'a> {
 
 impl<'a> From<&'a swarmkit::ContainerSpec> for ContainerSpec<'a> {
     fn from(spec: &'a swarmkit::ContainerSpec) -> ContainerSpec<'a> {
-        let ulimit = |own: &'a container_spec::Ulimit| Ulimit {
-            name: (&own.name).into(),
-            hard: own.hard,
-            soft: own.soft,
+        let ulimit = |limit: &'a container_spec::Ulimit| Ulimit {
+            name: (&limit.name).into(),
+            hard: limit.hard,
+            soft: limit.soft,
         };
         ContainerSpec {
             image: (&spec.image).into(),
@@ -253,10 +253,10 @@ impl TryFrom<ContainerSpec<'_>> for swarmkit::ContainerSpec {
         let all = [Isolation::Default, Isolation::Process, Isolation::Hyperv];
         let isolation = spec.isolation.to_ascii_lowercase();
         let isolation = words::meaning(&isolation, all, words::isolation).unwrap_or_default();
-        let ulimit = |own: Ulimit| container_spec::Ulimit {
-            name: own.name.into(),
-            soft: own.soft,
-            hard: own.hard,
+        let ulimit = |limit: Ulimit| container_spec::Ulimit {
+            name: limit.name.into(),
+            soft: limit.soft,
+            hard: limit.hard,
         };
         Ok(swarmkit::ContainerSpec {
             image: spec.image.into(),

@@ -57,9 +57,9 @@ pub struct EndpointVirtualIP<'a> {
 
 impl<'a> From<&'a swarmkit::Endpoint> for Endpoint<'a> {
     fn from(endpoint: &'a swarmkit::Endpoint) -> Endpoint<'a> {
-        let virtual_ip = |own: &'a swarmkit::endpoint::VirtualIp| EndpointVirtualIP {
-            network_id: (&own.network_id).into(),
-            addr: (&own.addr).into(),
+        let virtual_ip = |ip: &'a swarmkit::endpoint::VirtualIp| EndpointVirtualIP {
+            network_id: (&ip.network_id).into(),
+            addr: (&ip.addr).into(),
         };
         Endpoint {
             spec: endpoint.spec.as_ref().map(EndpointSpec::from).unwrap_or_default(),

@@ -145,7 +145,9 @@ fn pairs(pairs: &BTreeMap<String, String>) -> Pairs<'_> {
 
 /// The name and the labels of an object, which Docker has beside the other fields of its spec.
 fn annotated(annotations: Option<&swarmkit::Annotations>) -> (Text<'_>, Pairs<'_>) {
-    annotations.map(|own| ((&own.name).into(), pairs(&own.labels))).unwrap_or_default()
+    annotations
+        .map(|annotations| ((&annotations.name).into(), pairs(&annotations.labels)))
+        .unwrap_or_default()
 }
 
 fn annotations(name: Text<'_>, labels: Pairs<'_>) -> swarmkit::Annotations {

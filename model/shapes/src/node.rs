@@ -206,7 +206,8 @@ impl<'a> From<&'a swarmkit::NodeCsiInfo> for NodeCSIInfo<'a> {
             plugin_name: (&info.plugin_name).into(),
             node_id: (&info.node_id).into(),
             max_volumes_per_node: info.max_volumes_per_node,
-            accessible_topology: topology.map(|own| Topology { segments: pairs(&own.segments) }),
+            accessible_topology: topology
+                .map(|topology| Topology { segments: pairs(&topology.segments) }),
         }
     }
 }

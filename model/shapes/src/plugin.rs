@@ -46,10 +46,10 @@ impl RuntimeSpec {
     pub(super) fn of(spec: &GenericRuntimeSpec) -> Option<RuntimeSpec> {
         let payload = spec.payload.as_ref().filter(|_| spec.kind == PLUGIN)?;
         let plugin = PluginSpec::decode(payload.value.as_slice()).ok()?;
-        let privilege = |own: PluginPrivilege| RuntimePrivilege {
-            name: own.name,
-            description: own.description,
-            value: own.value,
+        let privilege = |privilege: PluginPrivilege| RuntimePrivilege {
+            name: privilege.name,
+            description: privilege.description,
+            value: privilege.value,
         };
         Some(RuntimeSpec {
             name: plugin.name,
@@ -63,10 +63,10 @@ impl RuntimeSpec {
 
 impl From<RuntimeSpec> for GenericRuntimeSpec {
     fn from(plugin: RuntimeSpec) -> GenericRuntimeSpec {
-        let privilege = |own: RuntimePrivilege| PluginPrivilege {
-            name: own.name,
-            description: own.description,
-            value: own.value,
+        let privilege = |privilege: RuntimePrivilege| PluginPrivilege {
+            name: privilege.name,
+            description: privilege.description,
+            value: privilege.value,
         };
         let plugin = PluginSpec {
             name: plugin.name,

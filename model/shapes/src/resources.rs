@@ -85,15 +85,17 @@ impl<'a> From<&'a swarmkit::GenericResource> for GenericResource<'a> {
     fn from(resource: &'a swarmkit::GenericResource) -> GenericResource<'a> {
         let (mut named_resource_spec, mut discrete_resource_spec) = (None, None);
         match &resource.resource {
-            Some(Resource::NamedResourceSpec(own)) => {
+            Some(Resource::NamedResourceSpec(named)) => {
                 named_resource_spec = Some(NamedGenericResource {
-                    kind: (&own.kind).into(),
-                    value: (&own.value).into(),
+                    kind: (&named.kind).into(),
+                    value: (&named.value).into(),
                 });
             }
-            Some(Resource::DiscreteResourceSpec(own)) => {
-                discrete_resource_spec =
-                    Some(DiscreteGenericResource { kind: (&own.kind).into(), value: own.value });
+            Some(Resource::DiscreteResourceSpec(discrete)) => {
+                discrete_resource_spec = Some(DiscreteGenericResource {
+                    kind: (&discrete.kind).into(),
+                    value: discrete.value,
+                });
             }
             None => {}
         }
@@ -161,16 +163,16 @@ impl From<Resources<'_>> for swarmkit::Resources {
 
 impl From<GenericResource<'_>> for swarmkit::GenericResource {
     fn from(resource: GenericResource) -> swarmkit::GenericResource {
-        let discrete = resource.discrete_resource_spec.map(|own| {
+        let discrete = resource.discrete_resource_spec.map(|spec| {
             Resource::DiscreteResourceSpec(swarmkit::DiscreteGenericResource {
-                kind: own.kind.into(),
-                value: own.value,
+                kind: spec.kind.into(),
+                value: spec.value,
             })
         });
-        let named = resource.named_resource_spec.map(|own| {
+        let named = resource.named_resource_spec.map(|spec| {
             Resource::NamedResourceSpec(swarmkit::NamedGenericResource {
-                kind: own.kind.into(),
-                value: own.value.into(),
+                kind: spec.kind.into(),
+                value: spec.value.into(),
             })
         });
         swarmkit::GenericResource { resource: discrete.or(named) }

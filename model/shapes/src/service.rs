@@ -185,14 +185,14 @@ impl From<&Mode> for ServiceMode {
     fn from(mode: &Mode) -> ServiceMode {
         let mut shape = ServiceMode::default();
         match mode {
-            Mode::Replicated(own) => {
-                shape.replicated = Some(ReplicatedService { replicas: Some(own.replicas) });
+            Mode::Replicated(replicated) => {
+                shape.replicated = Some(ReplicatedService { replicas: Some(replicated.replicas) });
             }
             Mode::Global(_) => shape.global = Some(Empty {}),
-            Mode::ReplicatedJob(own) => {
+            Mode::ReplicatedJob(job) => {
                 shape.replicated_job = Some(ReplicatedJob {
-                    max_concurrent: Some(own.max_concurrent),
-                    total_completions: Some(own.total_completions),
+                    max_concurrent: Some(job.max_concurrent),
+                    total_completions: Some(job.total_completions),
                 });
             }
             Mode::GlobalJob(_) => shape.global_job = Some(Empty {}),
@@ -257,8 +257,8 @@ impl TryFrom<ServiceMode> for Mode {
 
     fn try_from(mode: ServiceMode) -> Result<Mode, SpecError> {
         match (mode.replicated, mode.global, mode.replicated_job, mode.global_job) {
-            (own, None, None, None) => {
-                let replicas = own.and_then(|own| own.replicas).unwrap_or(1);
+            (replicated, None, None, None) => {
+                let replicas = replicated.and_then(|mode| mode.replicas).unwrap_or(1);
                 Ok(Mode::Replicated(swarmkit::ReplicatedService { replicas }))
             }
             (None, Some(_), None, None) => Ok(Mode::Global(swarmkit::GlobalService {})),

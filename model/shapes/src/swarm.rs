@@ -211,8 +211,9 @@ impl<'a> From<&'a swarmkit::ClusterSpec> for SwarmSpec<'a> {
         let (name, labels) = annotated(spec.annotations.as_ref());
         let raft = spec.raft.unwrap_or_default();
         let history = spec.orchestration.unwrap_or_default().task_history_retention_limit;
-        let heartbeat = spec.dispatcher.and_then(|own| own.heartbeat_period);
-        let log_driver = spec.task_defaults.as_ref().and_then(|own| own.log_driver.as_ref());
+        let heartbeat = spec.dispatcher.and_then(|dispatcher| dispatcher.heartbeat_period);
+        let log_driver =
+            spec.task_defaults.as_ref().and_then(|defaults| defaults.log_driver.as_ref());
         SwarmSpec {
             name,
             labels: Some(labels),

@@ -107,10 +107,10 @@ impl<'a> Task<'a> {
         networks_attachments: Vec<NetworkAttachment<'a>>,
     ) -> Task<'a> {
         let (name, labels) = annotated(task.annotations.as_ref());
-        let volume = |own: &'a swarmkit::VolumeAttachment| VolumeAttachment {
-            id: (&own.id).into(),
-            source: (&own.source).into(),
-            target: (&own.target).into(),
+        let volume = |attachment: &'a swarmkit::VolumeAttachment| VolumeAttachment {
+            id: (&attachment.id).into(),
+            source: (&attachment.source).into(),
+            target: (&attachment.target).into(),
         };
         let resources = &task.assigned_generic_resources;
         Task {
@@ -137,12 +137,12 @@ impl<'a> Task<'a> {
 
 impl<'a> From<&'a swarmkit::TaskStatus> for TaskStatus<'a> {
     fn from(status: &'a swarmkit::TaskStatus) -> TaskStatus<'a> {
-        let container = |RuntimeStatus::Container(own): &'a RuntimeStatus| ContainerStatus {
-            container_id: (&own.container_id).into(),
-            pid: own.pid,
-            exit_code: own.exit_code,
+        let container = |RuntimeStatus::Container(container): &'a RuntimeStatus| ContainerStatus {
+            container_id: (&container.container_id).into(),
+            pid: container.pid,
+            exit_code: container.exit_code,
         };
-        let ports = status.port_status.as_ref().map(|own| own.ports.as_slice());
+        let ports = status.port_status.as_ref().map(|status| status.ports.as_slice());
         TaskStatus {
             timestamp: status.timestamp.into(),
             state: words::task_state(status.state()).into(),

@@ -122,10 +122,12 @@ impl<'a> From<&'a swarmkit::TaskSpec> for TaskSpec<'a> {
             ..TaskSpec::default()
         };
         match &task.runtime {
-            Some(Runtime::Container(own)) => shape.container_spec = Some(Box::new(own.into())),
-            Some(Runtime::Generic(own)) => shape.plugin_spec = RuntimeSpec::of(own),
-            Some(Runtime::Attachment(own)) => {
-                let container_id = (&own.container_id).into();
+            Some(Runtime::Container(container)) => {
+                shape.container_spec = Some(Box::new(container.into()))
+            }
+            Some(Runtime::Generic(generic)) => shape.plugin_spec = RuntimeSpec::of(generic),
+            Some(Runtime::Attachment(attachment)) => {
+                let container_id = (&attachment.container_id).into();
                 shape.network_attachment_spec = Some(NetworkAttachmentSpec { container_id });
                 shape.runtime = ATTACHMENT.into();
             }

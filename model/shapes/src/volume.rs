@@ -198,10 +198,10 @@ impl<'a> From<&'a swarmkit::Volume> for Volume<'a> {
 
 impl<'a> From<&'a swarmkit::VolumeSpec> for ClusterVolumeSpec<'a> {
     fn from(spec: &'a swarmkit::VolumeSpec) -> ClusterVolumeSpec<'a> {
-        let secrets = spec
-            .secrets
-            .iter()
-            .map(|own| VolumeSecret { key: (&own.key).into(), secret: (&own.secret).into() });
+        let secrets = spec.secrets.iter().map(|secret| VolumeSecret {
+            key: (&secret.key).into(),
+            secret: (&secret.secret).into(),
+        });
         ClusterVolumeSpec {
             group: (&spec.group).into(),
             access_mode: spec.access_mode.as_ref().map(|mode| AccessMode {
@@ -217,12 +217,12 @@ impl<'a> From<&'a swarmkit::VolumeSpec> for ClusterVolumeSpec<'a> {
                 block_volume: matches!(mode.access_type, Some(AccessType::Block(_)))
                     .then_some(Empty {}),
             }),
-            accessibility_requirements: spec.accessibility_requirements.as_ref().map(|own| {
-                TopologyRequirement {
-                    requisite: topologies(&own.requisite),
-                    preferred: topologies(&own.preferred),
-                }
-            }),
+            accessibility_requirements: spec.accessibility_requirements.as_ref().map(
+                |requirement| TopologyRequirement {
+                    requisite: topologies(&requirement.requisite),
+                    preferred: topologies(&requirement.preferred),
+                },
+            ),
             capacity_range: spec.capacity_range.map(|range| CapacityRange {
                 required_bytes: range.required_bytes,
                 limit_bytes: range.limit_bytes,
@@ -248,12 +248,12 @@ impl TryFrom<VolumeCreate<'_>> for swarmkit::VolumeSpec {
         let spec = asked.cluster_volume_spec.unwrap_or_default();
         let messages = |all: Vec<Topology>| {
             all.into_iter()
-                .map(|own| swarmkit::Topology { segments: own.segments.into_owned() })
+                .map(|topology| swarmkit::Topology { segments: topology.segments.into_owned() })
                 .collect()
         };
-        let secret = |own: VolumeSecret| swarmkit::VolumeSecret {
-            key: own.key.into(),
-            secret: own.secret.into(),
+        let secret = |secret: VolumeSecret| swarmkit::VolumeSecret {
+            key: secret.key.into(),
+            secret: secret.secret.into(),
         };
         Ok(swarmkit::VolumeSpec {
             availability: spec.availability()?.unwrap_or_default().into(),
@@ -262,10 +262,10 @@ impl TryFrom<VolumeCreate<'_>> for swarmkit::VolumeSpec {
             driver: Some(super::Driver { name: asked.driver, options: asked.driver_opts }.into()),
             access_mode: spec.access_mode.map(AccessMode::into_message).transpose()?,
             secrets: spec.secrets.into_iter().map(secret).collect(),
-            accessibility_requirements: spec.accessibility_requirements.map(|own| {
+            accessibility_requirements: spec.accessibility_requirements.map(|requirement| {
                 swarmkit::TopologyRequirement {
-                    requisite: messages(own.requisite),
-                    preferred: messages(own.preferred),
+                    requisite: messages(requirement.requisite),
+                    preferred: messages(requirement.preferred),
                 }
             }),
             capacity_range: spec.capacity_range.map(|range| swarmkit::CapacityRange {
@@ -292,11 +292,11 @@ impl AccessMode<'_> {
 }
 
 fn topologies(all: &[swarmkit::Topology]) -> Vec<Topology<'_>> {
-    all.iter().map(|own| Topology { segments: pairs(&own.segments) }).collect()
+    all.iter().map(|topology| Topology { segments: pairs(&topology.segments) }).collect()
 }
 
 fn word<T: PartialEq>(table: &[(T, &'static str)], value: T) -> Text<'static> {
-    table.iter().find(|(own, _)| *own == value).map_or("", |(_, word)| word).into()
+    table.iter().find(|(known, _)| *known == value).map_or("", |(_, word)| word).into()
 }
 
 fn meaning<T: Copy>(
@@ -304,6 +304,6 @@ fn meaning<T: Copy>(
     word: &str,
     error: fn(String) -> SpecError,
 ) -> Result<T, SpecError> {
-    let found = table.iter().find(|(_, own)| word.is_empty() || own.eq_ignore_ascii_case(word));
+    let found = table.iter().find(|(_, known)| word.is_empty() || known.eq_ignore_ascii_case(word));
     found.map(|(value, _)| *value).ok_or_else(|| error(word.to_owned()))
 }

@@ -55,7 +55,7 @@ pub(super) fn matches<'a>(
     by: &By,
 ) -> bool {
     match by {
-        By::Runtime(wanted) => runtime(spec).is_some_and(|own| own == *wanted),
+        By::Runtime(wanted) => runtime(spec).is_some_and(|found| found == *wanted),
         By::ReferencedNetwork(id) => networks.any(|n| n == id.as_str()),
         By::ReferencedSecret(id) => secrets(spec).any(|s| s == id.as_str()),
         By::ReferencedConfig(id) => configs(spec).any(|c| c == id.as_str()),

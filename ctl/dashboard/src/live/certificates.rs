@@ -26,7 +26,7 @@ fn row(summary: &CertificateSummary) -> Value {
         "service": summary.service_name,
         "source": summary.source().word(),
         "status": summary.status().word(),
-        "expires": summary.issued.as_ref().map_or(0, |own| own.not_after.saturating_mul(1000)),
+        "expires": summary.issued.as_ref().map_or(0, |issued| issued.not_after.saturating_mul(1000)),
         "problem": summary.problem_text(),
     })
 }

@@ -62,9 +62,9 @@ fn set_backups(live: &Live, managers: &[DiagnosisManager]) {
         serde_json::json!({
             "id": manager.node_id,
             "name": manager.hostname,
-            "every": schedule.map(|own| own.every_seconds.saturating_mul(1000)),
-            "newest": schedule.map_or(0, |own| own.newest_at.saturating_mul(1000)),
-            "size": schedule.map_or(0, |own| own.newest_bytes),
+            "every": schedule.map(|schedule| schedule.every_seconds.saturating_mul(1000)),
+            "newest": schedule.map_or(0, |schedule| schedule.newest_at.saturating_mul(1000)),
+            "size": schedule.map_or(0, |schedule| schedule.newest_bytes),
         })
     }));
     live.change(|tables| tables.set(Kind::Backup, "all", 0, Phase::default(), &rows));

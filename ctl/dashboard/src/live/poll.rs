@@ -81,7 +81,7 @@ pub async fn ask_leader(live: Live, backend: Backend) {
         let managers: Vec<_> = found.nodes.iter().filter(|n| n.manager_status.is_some()).collect();
         live.change(|tables| {
             let ids: Vec<String> = managers.iter().map(|n| tables.paired.row_id(&n.id)).collect();
-            tables.retain(Kind::Manager, |id| ids.iter().any(|own| own == id));
+            tables.retain(Kind::Manager, |id| ids.iter().any(|current| current == id));
             for (id, node) in ids.iter().zip(managers) {
                 tables.set(Kind::Manager, id, 0, Phase::default(), &rows::manager(node));
             }

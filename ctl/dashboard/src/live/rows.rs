@@ -47,7 +47,7 @@ pub fn version(meta: Option<&Meta>) -> u64 {
 type Labels<'o> = BTreeMap<&'o str, Cow<'o, str>>;
 
 fn labels(annotations: Option<&Annotations>) -> Labels<'_> {
-    annotations.map(|own| shortened(&own.labels)).unwrap_or_default()
+    annotations.map(|annotations| shortened(&annotations.labels)).unwrap_or_default()
 }
 
 fn shortened(labels: &BTreeMap<String, String>) -> Labels<'_> {
@@ -65,9 +65,9 @@ struct Head<'o> {
 }
 
 fn head<'o>(annotations: Option<&'o Annotations>, meta: Option<&Meta>) -> Head<'o> {
-    let stack = annotations.and_then(|own| own.labels.get(STACK_LABEL));
+    let stack = annotations.and_then(|annotations| annotations.labels.get(STACK_LABEL));
     Head {
-        name: annotations.map_or("", |own| &own.name),
+        name: annotations.map_or("", |annotations| &annotations.name),
         stack: stack.map_or("", String::as_str),
         labels: labels(annotations),
         created: ms(meta.and_then(|meta| meta.created_at.as_ref())),
@@ -120,7 +120,7 @@ pub fn node(node: &Node, daemon: Option<String>) -> impl Serialize + '_ {
         cpu: resources.map_or(0, |resources| resources.nano_cpus),
         memory: resources.map_or(0, |resources| resources.memory_bytes),
         engine_labels: engine.map(|engine| shortened(&engine.labels)).unwrap_or_default(),
-        certificate_until: node.certificate.as_ref().map_or(0, |own| until(&own.certificate)),
+        certificate_until: node.certificate.as_ref().map_or(0, |issued| until(&issued.certificate)),
     }
 }
 

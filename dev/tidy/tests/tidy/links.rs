@@ -65,7 +65,7 @@ fn the_index_has_every_page() {
 fn every_page_that_a_program_names_exists() {
     let mut text = read("deploy/monitoring/alerts.yaml");
     text.extend(OLD_PAGES.split(' ').map(|name| format!(" docs/{name}.md ")));
-    text.extend(crates().iter().flat_map(|own| own.product_sources()).map(|source| source.text));
+    text.extend(crates().iter().flat_map(|one| one.product_sources()).map(|source| source.text));
     let page = Regex::new(r"docs/[\w/-]+\.md").unwrap();
     for found in
         text.lines().filter(|line| line.contains("docs/")).flat_map(|line| page.find_iter(line))

@@ -57,7 +57,11 @@ impl Server {
     /// The credentials that the server received.
     async fn authorizations(&self) -> Vec<String> {
         let requests = self.requests.lock().await;
-        requests.iter().map(|(_, own)| own.clone()).filter(|own| !own.is_empty()).collect()
+        requests
+            .iter()
+            .map(|(_, header)| header.clone())
+            .filter(|header| !header.is_empty())
+            .collect()
     }
 }
 
@@ -104,14 +108,17 @@ fn expected() -> Value {
 #[tokio::test]
 async fn an_image_is_found_with_a_token_or_a_password() {
     let store = Server::start("127.0.0.2", None, |_, _, _| CONFIG.into_response()).await;
-    let registry =
-        Server::start("127.0.0.1", None, |path, authorization, own| match (path, authorization) {
+    let registry = Server::start("127.0.0.1", None, |path, authorization, own_addr| {
+        match (path, authorization) {
             ("/token?a=b&service=r%20%26&scope=repository%3Ateam%2Fapp%3Apull", ANN) => {
                 r#"{"token":"t0ken"}"#.into_response()
             }
             ("/v2/team/app/manifests/1.0", "Bearer t0ken") => manifest().into_response(),
-            _ => unauthorized(format!(r#"Bearer realm="http://{own}/token?a=b",service="r &""#)),
-        });
+            _ => {
+                unauthorized(format!(r#"Bearer realm="http://{own_addr}/token?a=b",service="r &""#))
+            }
+        }
+    });
     let registry = registry.await;
     let mut found = registry.inspect("team/app:1.0").await.unwrap();
     // The configuration is refused here, so that the image is known without its platform.
@@ -134,8 +141,8 @@ async fn an_image_is_found_with_a_token_or_a_password() {
 
 #[tokio::test]
 async fn the_target_of_a_redirect_gets_no_credentials() {
-    let other = Server::start("127.0.0.2", None, |_, _, own| {
-        unauthorized(format!(r#"Bearer realm="http://{own}/token",service="r""#))
+    let other = Server::start("127.0.0.2", None, |_, _, own_addr| {
+        unauthorized(format!(r#"Bearer realm="http://{own_addr}/token",service="r""#))
     });
     let other = other.await;
     let registry = Server::start("127.0.0.1", Some(other.addr), |_, _, other| {
@@ -172,14 +179,15 @@ async fn a_redirect_keeps_the_token_only_within_the_registry() {
 
 #[tokio::test]
 async fn the_target_of_a_redirect_gets_its_own_anonymous_token() {
-    let target =
-        Server::start("127.0.0.2", None, |path, authorization, own| match (path, authorization) {
+    let target = Server::start("127.0.0.2", None, |path, authorization, own_addr| {
+        match (path, authorization) {
             ("/token?service=s&scope=moved", "") => r#"{"token":"t0ken"}"#.into_response(),
             (path, "Bearer t0ken") => public_image(path, "", ""),
-            _ => {
-                unauthorized(format!(r#"Bearer realm="http://{own}/token",service=s,scope=moved"#))
-            }
-        });
+            _ => unauthorized(format!(
+                r#"Bearer realm="http://{own_addr}/token",service=s,scope=moved"#
+            )),
+        }
+    });
     let registry = Server::start("127.0.0.1", Some(target.await.addr), |path, _, target| {
         redirect(format!("http://{target}/moved{path}"))
     });
@@ -188,11 +196,11 @@ async fn the_target_of_a_redirect_gets_its_own_anonymous_token() {
 
 #[tokio::test]
 async fn invalid_responses_are_errors() {
-    let registry = Server::start("127.0.0.1", None, |path, _, own| {
+    let registry = Server::start("127.0.0.1", None, |path, _, own_addr| {
         let name = path.rsplit('/').next().unwrap_or_default();
         match name {
             "round" => redirect(path.to_owned()),
-            "ftp" => redirect(format!("ftp://{own}/")),
+            "ftp" => redirect(format!("ftp://{own_addr}/")),
             "page" => "<html>".into_response(),
             "large" => vec![b' '; 5 << 20].into_response(),
             "missing" => {
@@ -233,16 +241,17 @@ async fn a_silent_registry_times_out() {
 
 #[tokio::test]
 async fn a_user_logs_in_at_a_local_registry_only_if_it_is_allowed() {
-    let server =
-        Server::start("127.0.0.1", None, |path, authorization, own| match (path, authorization) {
+    let server = Server::start("127.0.0.1", None, |path, authorization, own_addr| {
+        match (path, authorization) {
             ("/v2/", "Bearer t") => "{}".into_response(),
             ("/token?service=s", ANN) => r#"{"token":"t"}"#.into_response(),
             _ => {
-                let challenge = format!(r#"Bearer realm="http://{own}/token",service="s""#);
+                let challenge = format!(r#"Bearer realm="http://{own_addr}/token",service="s""#);
                 (StatusCode::UNAUTHORIZED, [(WWW_AUTHENTICATE, challenge)]).into_response()
             }
-        })
-        .await;
+        }
+    })
+    .await;
     let allowed = [server.addr.to_string()];
     let log_in = async |password: &str, allowed: &[String]| {
         let login =

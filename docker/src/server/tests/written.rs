@@ -166,7 +166,7 @@ async fn a_service_is_read_as_it_was_written() {
                 let is_known = |source: &Source| !matches!(source, Source::Config(_));
                 privileges
                     .credential_spec
-                    .take_if(|own| !own.source.as_ref().is_some_and(is_known));
+                    .take_if(|spec| !spec.source.as_ref().is_some_and(is_known));
             }
         }
         spec.task = Some(task.into());

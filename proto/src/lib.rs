@@ -2,7 +2,11 @@
 //! the roles that may call each method; and object ids.
 //!
 //! The messages are generated from the `.proto` files in this crate; `tests/generated` says how.
-//! There is no logic here.
+//!
+//! Beside them are the labels that Skep puts on SwarmKit's objects, and the rules that read them,
+//! such as [`pairing`], [`moves`] and [`role_constraint`]. They stay because they are released API
+//! of this crate, which cannot re-export from a crate above it. A new rule about stored objects
+//! belongs in `skep-objects` (`model/objects/`).
 
 #![forbid(unsafe_code)]
 

@@ -97,6 +97,7 @@ impl From<Finding> for DiagnosisFinding {
             advice: finding.advice,
             commands: finding.commands,
             object_ids: finding.objects,
+            ..Default::default()
         }
     }
 }

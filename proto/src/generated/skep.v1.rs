@@ -4552,25 +4552,62 @@ pub struct DiagnoseResponse {
     #[prost(message, repeated, tag = "2")]
     pub managers: ::prost::alloc::vec::Vec<DiagnosisManager>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DiagnosisFinding {
     /// Its kind: lower case with dashes, the same in all releases.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
     #[prost(enumeration = "DiagnosisSeverity", tag = "2")]
     pub severity: i32,
-    /// What was found, in one sentence.
+    /// The detail: what was found, in one sentence that can be read without the title.
     #[prost(string, tag = "3")]
     pub what: ::prost::alloc::string::String,
     /// What to do about it, in one sentence. Empty if there is nothing to do.
     #[prost(string, tag = "4")]
     pub advice: ::prost::alloc::string::String,
-    /// The commands for that, ready for a shell.
+    /// The actions, as lines for a shell.
     #[prost(string, repeated, tag = "5")]
     pub commands: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The ids of the objects that it is about.
+    /// The IDs of the objects that have one.
     #[prost(string, repeated, tag = "6")]
     pub object_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// One short line. Older releases send neither this field nor the following ones.
+    #[prost(string, tag = "7")]
+    pub title: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "8")]
+    pub objects: ::prost::alloc::vec::Vec<DiagnosisObject>,
+    /// In the order in which they are to be run.
+    #[prost(message, repeated, tag = "9")]
+    pub actions: ::prost::alloc::vec::Vec<DiagnosisAction>,
+}
+/// An object that a finding is about.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DiagnosisObject {
+    /// Lower case with dashes, such as "service". Newer releases may add kinds.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// Empty for objects that have only a name, such as stacks and local volumes.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// Empty if it is unknown.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+}
+/// A command that helps with a finding.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DiagnosisAction {
+    /// What it does: lower case with dashes, such as "roll-back-service". Newer releases may add kinds.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// The service or node that it applies to; may be absent.
+    #[prost(message, optional, tag = "2")]
+    pub object: ::core::option::Option<DiagnosisObject>,
+    /// The arguments of `skep`. Empty if it is a command for a machine's shell.
+    #[prost(string, repeated, tag = "3")]
+    pub skep_args: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// A command for the shell of the machine concerned. Empty if it is a command of `skep`.
+    #[prost(string, tag = "4")]
+    pub shell_line: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DiagnosisManager {

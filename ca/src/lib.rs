@@ -17,7 +17,6 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
-pub mod backoff;
 pub mod certificate;
 pub mod clock;
 pub mod connect;
@@ -53,6 +52,7 @@ pub use key_file::{DataKeys, Kek, KeyFile, LockedKeyFile};
 pub use provider::provider;
 pub use root::RootCa;
 pub use secret::Secret;
+pub use skep_work::backoff;
 pub use tls::{Credentials, PeerName, SecurityConfig};
 pub use token::{JoinToken, RootDigest};
 pub use unlock::UnlockKey;

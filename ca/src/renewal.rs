@@ -8,6 +8,7 @@ pub mod schedule;
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use skep_work::Activity;
 use tokio::sync::watch;
 
 pub use crate::deprecated::renewal::*;
@@ -123,6 +124,7 @@ pub async fn run(
             Ok(()) => {
                 served = request.forced;
                 backoff.reset();
+                Activity::CertificateRenewal.succeeded();
                 tracing::info!(identity = ?security.identity(), "node certificate renewed");
             }
             Err(error) => {
@@ -130,7 +132,7 @@ pub async fn run(
                     served = request.forced;
                 }
                 backoff.failed();
-                tracing::warn!(failing = "certificate-renewal", error = %chain(&error), "node certificate not renewed; will try again");
+                tracing::warn!(failing = Activity::CertificateRenewal.id(), error = %chain(&error), "node certificate not renewed; will try again");
             }
         }
     }

@@ -17,6 +17,7 @@ use skep_host::{
     net::{Listener, Stream},
     simulated,
 };
+use skep_work::Activity;
 use tokio::{io::AsyncReadExt as _, sync::Semaphore, task::JoinSet};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
@@ -109,7 +110,7 @@ impl ControlSocket {
                 Err(error) => {
                     self.stats.accept_errors.fetch_add(1, Relaxed);
                     tracing::warn!(
-                        failing = "listener",
+                        failing = Activity::Listener.id(),
                         "cannot accept a connection on the control socket: {error}"
                     );
                     tokio::time::sleep(ACCEPT_PAUSE).await;

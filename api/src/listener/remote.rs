@@ -14,6 +14,7 @@ use http::{Request, Response};
 use rustls::server::Acceptor;
 use skep_ca::{tcp_timeout, users::is_user_hello};
 use skep_host::net::{Listener, Stream};
+use skep_work::Activity;
 use tokio::{net::TcpStream, runtime::Handle, sync::Semaphore, task::JoinSet};
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
@@ -128,7 +129,10 @@ impl RemoteListener {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     self.stats.accept_errors.fetch_add(1, Relaxed);
-                    tracing::warn!(failing = "listener", "cannot accept a connection: {error}");
+                    tracing::warn!(
+                        failing = Activity::Listener.id(),
+                        "cannot accept a connection: {error}"
+                    );
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                     continue;
                 }
@@ -334,6 +338,6 @@ fn warn_of_other_root(from: SocketAddr) {
     let mut logged_at = LOGGED_AT.lock();
     if logged_at.is_none_or(|at| at.elapsed() >= INTERVAL) {
         *logged_at = Some(std::time::Instant::now());
-        tracing::warn!(failing = "node-distrusts-root", subject = %from.ip(), "a node and this manager have different root certificates");
+        tracing::warn!(failing = Activity::NodeDistrustsRoot.id(), subject = %from.ip(), "a node and this manager have different root certificates");
     }
 }

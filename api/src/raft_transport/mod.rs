@@ -33,6 +33,7 @@ use dashmap::DashMap;
 use futures::{FutureExt as _, future::BoxFuture};
 use skep_proto::raftpb::{self, MessageType};
 use skep_raft::{Member, Membership, ProbeError, RaftId, Transport};
+use skep_work::Activity;
 use tokio::{
     runtime::Handle,
     sync::{Semaphore, watch},
@@ -202,7 +203,7 @@ impl GrpcTransport {
                     reports.snapshot(peer.id, true);
                 }
                 Err(status) => {
-                    tracing::warn!(failing = "raft-snapshot", peer = %peer.id, addr, "snapshot not delivered: {status}");
+                    tracing::warn!(failing = Activity::RaftSnapshot.id(), peer = %peer.id, addr, "snapshot not delivered: {status}");
                     if removed::is_signal(&status) {
                         reports.removed();
                     }

@@ -5,6 +5,7 @@ use skep_proto::{
     swarmkit::{Network, Service, Task},
 };
 use skep_store::{Refusal, Store, StoreError, Tx, UpdateError};
+use skep_work::Activity;
 
 use super::{
     AllocatorStatus, BlockReason,
@@ -76,7 +77,7 @@ impl AllocationPass {
                 }
                 Err(UpdateError::Refused(_) | UpdateError::Unknown) => PassOutcome::Retry,
                 Err(UpdateError::Aborted(error)) => {
-                    tracing::error!(failing = "allocation", ?item, %error, "allocation failed");
+                    tracing::error!(failing = Activity::Allocation.id(), ?item, %error, "allocation failed");
                     PassOutcome::Done
                 }
             };

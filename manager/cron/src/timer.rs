@@ -21,6 +21,7 @@ use skep_resources::RecordError;
 use skep_store::{
     BATCH_CHANGES_MAX, Commit, Event, Kind, Refusal, Selector, Store, Tables, UpdateError,
 };
+use skep_work::Activity;
 use tokio::time::{Instant, sleep_until};
 
 use crate::runs::{Next, step};
@@ -120,7 +121,7 @@ impl Timer {
             {
                 // Another attempt cannot read the record either.
                 if let Err(UpdateError::Aborted(RecordError::Unreadable(error))) = &result {
-                    tracing::error!(failing = "scheduled jobs", service = %id, %error, "job is held");
+                    tracing::error!(failing = Activity::ScheduledJobs.id(), service = %id, %error, "job is held");
                     self.set(*id, Next::Never);
                     continue;
                 }
@@ -128,7 +129,7 @@ impl Timer {
                     error @ (UpdateError::Aborted(_) | UpdateError::Refused(Refusal::TooLarge)),
                 ) = &result
                 {
-                    tracing::error!(failing = "scheduled jobs", service = %id, %error, "starting a run failed; retrying");
+                    tracing::error!(failing = Activity::ScheduledJobs.id(), service = %id, %error, "starting a run failed; retrying");
                 }
                 self.set(*id, result.unwrap_or(Next::Running));
             }

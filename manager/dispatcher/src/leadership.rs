@@ -23,6 +23,7 @@ use skep_proto::{
 use skep_raft_group::RaftGroup;
 use skep_secret_drivers::DriverSecrets;
 use skep_store::{Store, Tables};
+use skep_work::Activity;
 use tokio::{
     sync::{Notify, mpsc, oneshot, watch},
     time::{Instant, sleep},
@@ -163,7 +164,7 @@ impl Leadership {
             }
             None => {
                 let hostname = description.as_ref().map_or("", |own| own.hostname.as_str());
-                tracing::warn!(failing = "node-unknown", subject = %node, hostname, addr, "a node that is not part of this swarm asks for a session");
+                tracing::warn!(failing = Activity::NodeUnknown.id(), subject = %node, hostname, addr, "a node that is not part of this swarm asks for a session");
                 return Err(Status::unknown("node not found"));
             }
         };

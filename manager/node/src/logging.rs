@@ -6,6 +6,7 @@ pub mod recent;
 
 use std::{io::IsTerminal as _, iter, time::Duration};
 
+use skep_work::Activity;
 use tracing_appender::non_blocking::{ErrorCounter, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{
     EnvFilter, Layer as _,
@@ -59,7 +60,7 @@ impl Logger {
                 let dropped = counter.dropped_lines();
                 if dropped > reported {
                     tracing::warn!(
-                        failing = "logging",
+                        failing = Activity::Logging.id(),
                         lines = dropped - reported,
                         "log lines were dropped, because standard error is not read"
                     );
@@ -108,6 +109,7 @@ pub fn install(format: LogFormat, level: &str) -> Result<Logger, LoggerError> {
         .with(lines.with_filter(filter))
         .with(failures::FailureLayer.with_filter(LevelFilter::WARN))
         .try_init()?;
+    skep_work::failures::record_in_process();
     Ok(logger)
 }
 

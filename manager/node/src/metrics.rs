@@ -21,6 +21,7 @@ use skep_proto::{
     swarmkit::{Config, Network, Secret, Service, Task, TaskState, node_status},
 };
 use skep_store::Tables;
+use skep_work::Activity;
 use tokio::{net::TcpListener, sync::Semaphore};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -67,7 +68,7 @@ pub async fn serve(listener: TcpListener, daemon: Daemon, shutdown: Cancellation
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) => stream,
                 Err(error) => {
-                    warn!(failing = "listener", %error, "accepting a metrics connection failed");
+                    warn!(failing = Activity::Listener.id(), %error, "accepting a metrics connection failed");
                     continue;
                 }
             },

@@ -19,6 +19,7 @@ use skep_proto::{
 };
 use skep_resources::job_schedule::is_idle;
 use skep_store::{By, Tables};
+use skep_work::Activity;
 
 use super::{
     canary::{self, CanaryUpdate},
@@ -191,7 +192,7 @@ impl ReconcileState {
             Ok(canary) => canary,
             // Without the step, it is unknown how many slots may have the new spec.
             Err(error) => {
-                tracing::error!(failing = "orchestration", service = %id, %error, "update is held");
+                tracing::error!(failing = Activity::Orchestration.id(), service = %id, %error, "update is held");
                 (known.update, known.has_canary) = (None, true);
                 known.begin.clear();
                 return;

@@ -11,6 +11,7 @@ use skep_ca::Clock;
 use skep_proto::prost_types::Timestamp;
 use skep_resources::RecordError;
 use skep_store::{Commit, Kind, Lagged, Refusal, Selector, Store, Tx, UpdateError, Watcher};
+use skep_work::Activity;
 use tokio::time::{Instant, timeout};
 
 use super::{
@@ -149,7 +150,7 @@ impl Orchestrator {
             Ok(outcome) => self.state.record(action, outcome, now),
             // The object itself is at fault; other actions continue.
             Err(error @ (UpdateError::Aborted(_) | UpdateError::Refused(Refusal::TooLarge))) => {
-                tracing::error!(failing = "orchestration", ?action, %error, "task write failed; retrying the service");
+                tracing::error!(failing = Activity::Orchestration.id(), ?action, %error, "task write failed; retrying the service");
                 if let Some(service) = action.service() {
                     self.state.wake_at(now.after(SERVICE_RETRY_DELAY), Wake::Service(service));
                 }

@@ -38,6 +38,7 @@ use std::time::Duration;
 use skep_ca::Clock;
 use skep_proto::{skep::BlockedSpecs, swarmkit::Task};
 use skep_store::{Kind, Lagged, Selector, Store, UpdateError, View, Watcher};
+use skep_work::Activity;
 use tokio::{task::JoinSet, time::sleep};
 
 pub use data::NODE_UNKNOWN;
@@ -88,7 +89,7 @@ async fn load(view: View, clock: Clock) -> Option<SchedulerState> {
     match loading.await {
         Ok(state) => Some(state),
         Err(error) => {
-            tracing::error!(failing = "scheduling", %error, "loading the tasks failed; retrying");
+            tracing::error!(failing = Activity::Scheduling.id(), %error, "loading the tasks failed; retrying");
             sleep(RETRY_DELAY).await;
             None
         }

@@ -15,6 +15,7 @@ use skep_proto::{
 use skep_raft::dead_to_remove;
 use skep_raft_group::RaftGroup;
 use skep_store::{Store, StoreError, Tables};
+use skep_work::Activity;
 use tokio::time::sleep;
 use tracing::warn;
 
@@ -104,7 +105,7 @@ async fn demote(store: &Store, dead: &Voter) {
         // Its member is removed by the role manager.
         Ok(None) => {}
         Err(error) => {
-            warn!(failing = "role-change", node = dead.node_id, %error, "demoting a dead manager failed; retrying")
+            warn!(failing = Activity::RoleChange.id(), node = dead.node_id, %error, "demoting a dead manager failed; retrying")
         }
     }
 }

@@ -7,6 +7,7 @@ use rand::{CryptoRng, Rng};
 use skep_objects::cluster;
 use skep_proto::swarmkit::{Cluster, EncryptionKey, encryption_key::Algorithm};
 use skep_store::{Store, StoreError};
+use skep_work::Activity;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// The subsystems, as engines name them.
@@ -54,10 +55,10 @@ async fn write(store: &Store, mut change: impl FnMut(&mut Cluster) -> bool) {
             })
             .await;
         match written {
-            Ok(true) => return,
+            Ok(true) => return Activity::NetworkKeys.succeeded(),
             Ok(false) => tracing::debug!("there is no cluster object yet to hold network keys"),
             Err(error) => {
-                tracing::warn!(failing = "network-keys", %error, "storing the network keys failed; retrying")
+                tracing::warn!(failing = Activity::NetworkKeys.id(), %error, "storing the network keys failed; retrying")
             }
         }
         sleep(RETRY_DELAY).await;

@@ -13,6 +13,7 @@ use skep_proto::{
 };
 use skep_raft_group::{MemberState, RaftGroup};
 use skep_store::{Commit, Event, Kind, Selector, Store, StoreError, Tables};
+use skep_work::Activity;
 use tokio::time::{sleep, timeout};
 
 use crate::pairing;
@@ -135,7 +136,7 @@ impl RoleManager {
             Step::HandOver => {
                 tracing::info!("this manager is being demoted; transferring leadership");
                 if let Err(error) = self.group.transfer(None).await {
-                    tracing::warn!(failing = "role-change", %error, "leadership transfer failed; retrying");
+                    tracing::warn!(failing = Activity::RoleChange.id(), %error, "leadership transfer failed; retrying");
                 }
                 false
             }
@@ -182,7 +183,7 @@ impl RoleManager {
             })
             .await;
         if let Err(error) = &written {
-            tracing::warn!(failing = "role-change", node = %id, %error, "writing the node's role failed; retrying");
+            tracing::warn!(failing = Activity::RoleChange.id(), node = %id, %error, "writing the node's role failed; retrying");
         }
         written.is_ok()
     }

@@ -6,6 +6,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use skep_host::{disk_operation, sleep_on_thread};
+use skep_work::Activity;
 use tokio::sync::{
     mpsc::{self, Receiver, error::TrySendError},
     oneshot,
@@ -139,7 +140,7 @@ async fn append_with_retries(
     loop {
         match disk_operation(|| append(store, merged)).await {
             Err(error) if error.is_transient() && !done.is_closed() => {
-                tracing::error!(failing = "raft-snapshot", "{error}; retrying");
+                tracing::error!(failing = Activity::RaftSnapshot.id(), "{error}; retrying");
                 sleep_on_thread(RETRY_DELAY).await;
             }
             outcome => return outcome,
@@ -166,7 +167,7 @@ fn perform(store: &mut impl LogStore, work: LogTask) -> Result<LogEvent, Storage
         LogTask::ReadSnapshot(envelope) => {
             let snapshot = store.read_snapshot().unwrap_or_else(|error| {
                 tracing::error!(
-                    failing = "raft-snapshot",
+                    failing = Activity::RaftSnapshot.id(),
                     "the newest raft snapshot cannot be read: {error}"
                 );
                 None

@@ -10,6 +10,7 @@ use std::{fs, process::Command, time::Duration};
 use anyhow::{Context as _, ensure};
 use serde::Deserialize;
 use serde_json::Value;
+use skep_work::Activity;
 use tokio::{task::spawn_blocking, time::sleep};
 use tracing::warn;
 
@@ -49,12 +50,15 @@ impl Interface {
 pub async fn run(is_engine_in_swarm: impl Fn() -> bool) {
     loop {
         sleep(CHECK_INTERVAL).await;
-        if is_engine_in_swarm()
-            && let Err(error) = check().await
-        {
+        if !is_engine_in_swarm() {
+            continue;
+        }
+        if let Err(error) = check().await {
             let error = format!("{error:#}");
-            warn!(failing = "stale-vxlan", %error, "cannot clean up the Docker Engine's VXLAN interfaces");
+            warn!(failing = Activity::StaleVxlan.id(), %error, "cannot clean up the Docker Engine's VXLAN interfaces");
             sleep(RETRY_DELAY).await;
+        } else {
+            Activity::StaleVxlan.succeeded();
         }
     }
 }

@@ -16,6 +16,7 @@ use skep_client::containers::FrameReceiver;
 use skep_docker::server::engine::{Engine, get};
 use skep_objects::https::{CHALLENGE_ADDRESS, PROXY_FOLDER};
 use skep_proto::skep::ProxyCommand;
+use skep_work::Activity;
 use tokio::{
     sync::Mutex,
     task::spawn_blocking,
@@ -72,12 +73,13 @@ impl Proxy {
                 && self.is_unused(&state).await
             {
                 state.listeners.clear();
-                if let Err(status) = self.with_file(ProxyFile::remove).await {
-                    warn!(
-                        failing = "removal of the proxy's keys",
+                match self.with_file(ProxyFile::remove).await {
+                    Ok(()) => Activity::ProxyKeyRemoval.succeeded(),
+                    Err(status) => warn!(
+                        failing = Activity::ProxyKeyRemoval.id(),
                         error = status.message(),
                         "cannot remove a file"
-                    );
+                    ),
                 }
             }
         }

@@ -19,6 +19,7 @@ use skep_host::net::Stream;
 use skep_objects::names;
 use skep_proto::swarmkit::Node;
 use skep_resources::users;
+use skep_work::Activity;
 use tokio::time::Instant;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
@@ -120,9 +121,10 @@ impl skep_api::listener::UserPort for UserPort {
                 .and_then(|ca| ca.server_config(&hosts, access.clock.now()));
             let config = config
                 .inspect_err(
-                    |error| warn!(failing = "user-certificate", %error, "cannot accept users"),
+                    |error| warn!(failing = Activity::UserCertificate.id(), %error, "cannot accept users"),
                 )
                 .ok()?;
+            Activity::UserCertificate.succeeded();
             *tls = Some(Tls { hosts, made_at: Instant::now(), config });
         }
         tls.as_ref().map(|tls| tls.config.clone())

@@ -8,6 +8,7 @@ use std::{
 };
 
 use skep_ca::Clock;
+use skep_work::Activity;
 use tokio::{
     sync::{mpsc, oneshot},
     time::timeout,
@@ -66,7 +67,7 @@ impl AuditLog {
             let mut gap = self.writer.gap.lock();
             if gap.records.is_multiple_of(QUEUE_MAX as u64) {
                 warn!(
-                    failing = "audit-log",
+                    failing = Activity::AuditLog.id(),
                     error = "the disk is too slow",
                     "cannot write the audit log"
                 );

@@ -13,6 +13,7 @@ use std::{
 
 use parking_lot::Mutex;
 use skep_ca::Clock;
+use skep_work::Activity;
 use tokio::sync::{mpsc::Receiver, oneshot};
 use tracing::warn;
 
@@ -126,7 +127,9 @@ impl Writer {
 
 fn succeeds(result: io::Result<()>) -> bool {
     result
-        .inspect_err(|error| warn!(failing = "audit-log", %error, "cannot write the audit log"))
+        .inspect_err(
+            |error| warn!(failing = Activity::AuditLog.id(), %error, "cannot write the audit log"),
+        )
         .is_ok()
 }
 

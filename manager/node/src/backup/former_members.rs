@@ -19,6 +19,7 @@ use skep_proto::{
 use skep_raft::NodeHandle;
 use skep_raft_group::{FormerManager, RaftGroup};
 use skep_store::{Store, StoreError, UpdateError};
+use skep_work::Activity;
 use tonic::{Request, Response, Status};
 use tracing::{debug, info, warn};
 
@@ -88,7 +89,7 @@ pub async fn watch(store: Store, group: Arc<dyn RaftGroup>, report: impl Fn(bool
                 FormerManager::Absent => {}
                 FormerManager::Member => forget(&store, member).await,
                 FormerManager::Separate { has_leader } => warn!(
-                    failing = "duplicate-swarm",
+                    failing = Activity::DuplicateSwarm.id(),
                     subject = member.addr,
                     has_leader,
                     "this swarm was restored from a backup, and a manager of the original one still runs"
@@ -140,7 +141,7 @@ impl FormerMembersService {
         if !is_member {
             let subject = managers.first().map_or("", |manager| &manager.addr);
             warn!(
-                failing = "duplicate-swarm",
+                failing = Activity::DuplicateSwarm.id(),
                 subject, "a copy of this swarm was restored from a backup, and runs beside it"
             );
         }

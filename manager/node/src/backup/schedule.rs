@@ -17,6 +17,7 @@ use std::{
 use anyhow::Context as _;
 use parking_lot::Mutex;
 use skep_backup::{NewFile, Passphrase, Writer};
+use skep_work::{Activity, Attempts, Failure};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -98,16 +99,23 @@ impl Schedule {
         let status = daemon.schedule_status().clone();
         status.update(|state| state.every = self.every);
         let mut written = None;
+        let mut attempts = Attempts::new(Activity::Backup, String::new());
         loop {
+            let is_retry = attempts.has_failed();
             let result = tokio::select! {
-                result = self.write_if_due(&daemon, &status, &mut written) => result,
-                never = self.warn_while_slow() => match never {},
+                result = self.write_if_due(&daemon, &status, &mut written, is_retry) => result,
+                never = self.fail_while_slow(&mut attempts) => match never {},
                 () = shutdown.cancelled() => return,
             };
             let pause = match result {
-                Ok(()) => CHECK_INTERVAL.min(self.every),
+                Ok(()) => {
+                    attempts.succeeded();
+                    CHECK_INTERVAL.min(self.every)
+                }
                 Err(error) => {
-                    warn!(failing = "backup", error = %format!("{error:#}"), folder = %self.folder.display(), "the backup failed; it will be tried again");
+                    let error = format!("{error:#}; folder: {}", self.folder.display());
+                    attempts
+                        .failed(Failure::new("the backup failed; it will be tried again", error));
                     status.update(|state| state.failures += 1);
                     RETRY_PAUSE.min(self.every)
                 }
@@ -119,10 +127,11 @@ impl Schedule {
         }
     }
 
-    async fn warn_while_slow(&self) -> Infallible {
+    async fn fail_while_slow(&self, attempts: &mut Attempts) -> Infallible {
         tokio::time::sleep(SLOW_AFTER).await;
         loop {
-            warn!(failing = "backup", folder = %self.folder.display(), "the backup does not finish");
+            let error = format!("the folder {} may hang", self.folder.display());
+            attempts.failed(Failure::new("the backup does not finish", error));
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
@@ -134,6 +143,7 @@ impl Schedule {
         daemon: &Daemon,
         status: &ScheduleStatus,
         written: &mut Option<Instant>,
+        is_retry: bool,
     ) -> anyhow::Result<()> {
         let State::Active(node) = daemon.state() else { return Ok(()) };
         let Some(manager) = node.manager() else { return Ok(()) };
@@ -146,10 +156,15 @@ impl Schedule {
             state.newest_bytes = newest.as_ref().map_or(0, |file| file.bytes);
         });
         let is_early = written.is_some_and(|at| at.elapsed() < self.every);
-        if is_early
-            || !manager.leads()
-            || newest.is_some_and(|file| !is_due(file.time, now, self.every))
-        {
+        if !manager.leads() {
+            return Ok(());
+        }
+        if is_early || newest.is_some_and(|file| !is_due(file.time, now, self.every)) {
+            // The last attempt may have written its backup, and failed to delete the old ones.
+            if is_retry {
+                let cluster = node.identity().cluster_id.to_string();
+                self.blocking(move |schedule| schedule.delete_old(&cluster, now)).await?;
+            }
             return Ok(());
         }
         let began = Instant::now();

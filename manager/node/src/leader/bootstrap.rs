@@ -7,6 +7,7 @@ use rand::rngs::StdRng;
 use skep_objects::cluster;
 use skep_proto::swarmkit::{Cluster, Network, Node, NodeRole, node_status};
 use skep_store::{By, StoreError, Tx, UpdateError};
+use skep_work::Activity;
 use tracing::{error, info};
 
 use super::{LeaderContext, defaults};
@@ -19,6 +20,9 @@ pub(super) async fn run(context: &LeaderContext) {
     let mut rng = context.manager.random.rng();
     loop {
         let result = context.manager.store.update(|tx| write_missing(tx, context, &mut rng)).await;
+        if result.is_ok() {
+            Activity::LeaderStart.succeeded();
+        }
         match result {
             Ok(true) => {
                 return info!(cluster = %context.cluster_id, "initial objects written");
@@ -28,7 +32,7 @@ pub(super) async fn run(context: &LeaderContext) {
                 tracing::debug!(%error, "writing the initial objects was refused; retrying");
             }
             Err(error) => {
-                error!(failing = "leader-start", %error, "writing the initial objects failed; retrying")
+                error!(failing = Activity::LeaderStart.id(), %error, "writing the initial objects failed; retrying")
             }
         }
         tokio::time::sleep(RETRY_DELAY).await;

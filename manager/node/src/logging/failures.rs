@@ -1,90 +1,25 @@
-//! Background activities that keep failing, as findings and metrics show them.
-//!
-//! A loop that retries logs each failure as a warning or an error with the field
-//! `failing = "ACTIVITY"`, and with `subject` if it concerns one of many peers. It needs no other
-//! connection to this module. An activity counts as failing from its third failure until the next
-//! one is overdue.
+//! Passes log lines with the field `failing` to the record of failures.
 
-use std::{
-    collections::BTreeMap,
-    fmt::{self, Write as _},
-    time::{Duration, Instant},
-};
+use std::fmt::{self, Write as _};
 
-use parking_lot::Mutex;
 use skep_proto::skep::RepeatedFailure;
+use skep_work::{Activity, Attempts, failures};
 use tracing::{
     Event, Subscriber,
     field::{Field, Visit},
 };
 use tracing_subscriber::{Layer, layer::Context};
 
-/// Fewer failures, or a shorter series, are normal around an election.
-const FAILURES_MIN: u64 = 3;
-const DURATION_MIN: Duration = Duration::from_secs(4);
-/// No loop waits longer before its first retry.
-const FIRST_RETRY_MAX: Duration = Duration::from_secs(150);
-/// A retry is overdue after twice the last delay and this much: nodes retry after a random time of
-/// up to 8 s.
-const RETRY_MARGIN: Duration = Duration::from_secs(10);
-/// Subjects that are remembered for each activity.
-const SUBJECTS_MAX: usize = 100;
-const TEXT_CHARS_MAX: usize = 500;
-
-/// There is one log for each process.
-static FAILURES: Mutex<Failures> = Mutex::new(Failures(BTreeMap::new()));
-
-/// The activities that keep failing.
+/// The activities that keep failing, as a diagnosis reports them.
 pub fn current() -> Vec<RepeatedFailure> {
-    FAILURES.lock().current(Instant::now())
-}
-
-/// By activity and subject.
-struct Failures(BTreeMap<String, BTreeMap<String, Series>>);
-
-struct Series {
-    first: Instant,
-    last: Instant,
-    /// The series ends unless the activity fails again by then.
-    until: Instant,
-    count: u64,
-    text: String,
-}
-
-impl Failures {
-    fn record(&mut self, activity: String, subject: String, text: String, now: Instant) {
-        let subjects = self.0.entry(activity).or_default();
-        subjects.retain(|_, series| now <= series.until);
-        if let Some(series) = subjects.get_mut(&subject) {
-            series.until = now + 2 * (now - series.last) + RETRY_MARGIN;
-            (series.last, series.count, series.text) = (now, series.count + 1, text);
-        } else if subjects.len() < SUBJECTS_MAX {
-            subjects.insert(
-                subject,
-                Series { first: now, last: now, until: now + FIRST_RETRY_MAX, count: 1, text },
-            );
-        }
-    }
-
-    fn current(&self, now: Instant) -> Vec<RepeatedFailure> {
-        let all = self
-            .0
-            .iter()
-            .flat_map(|(activity, subjects)| subjects.iter().map(move |own| (activity, own)));
-        all.filter(|(_, (_, series))| {
-            now <= series.until
-                && series.count >= FAILURES_MIN
-                && series.last - series.first >= DURATION_MIN
-        })
-        .map(|(activity, (subject, series))| RepeatedFailure {
-            activity: activity.clone(),
-            subject: subject.clone(),
-            count: series.count,
-            seconds: (now - series.first).as_secs(),
-            text: series.text.clone(),
-        })
-        .collect()
-    }
+    let reported = failures::current().into_iter().map(|failing| RepeatedFailure {
+        activity: failing.activity.id().to_owned(),
+        subject: failing.subject,
+        count: failing.count,
+        seconds: failing.duration.as_secs(),
+        text: failing.text,
+    });
+    reported.collect()
 }
 
 /// Records the events that have the field `failing`.
@@ -92,14 +27,16 @@ pub struct FailureLayer;
 
 impl<S: Subscriber> Layer<S> for FailureLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        if event.metadata().fields().field("failing").is_none() {
+        let metadata = event.metadata();
+        if metadata.fields().field("failing").is_none() || metadata.target() == Attempts::LOG_TARGET
+        {
             return;
         }
         let mut fields = Fields::default();
         event.record(&mut fields);
-        let text =
-            fields.message.chars().chain(fields.details.chars()).take(TEXT_CHARS_MAX).collect();
-        FAILURES.lock().record(fields.activity, fields.subject, text, Instant::now());
+        if let Some(activity) = Activity::from_id(&fields.activity) {
+            failures::add_logged(activity, fields.subject, &(fields.message + &fields.details));
+        }
     }
 }
 
@@ -129,26 +66,30 @@ impl Visit for Fields {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use skep_work::Failure;
+    use tracing_subscriber::layer::SubscriberExt as _;
+
     use super::*;
 
-    #[test]
-    fn an_activity_fails_from_its_third_failure_until_the_next_one_is_overdue() {
-        let start = Instant::now();
-        let at = |seconds| start + Duration::from_secs(seconds);
-        for (times, now, is_failing) in [
-            (&[0, 60][..], 61, false),
-            (&[0, 60, 120], 250, true),
-            (&[0, 60, 120], 251, false),
-            (&[0, 1, 2], 3, false),
-            (&[0, 2, 4, 8, 16, 32], 70, true),
-            (&[0, 2, 4, 100], 101, false),
-            (&[0, 200, 400], 401, false),
-        ] {
-            let mut failures = Failures(BTreeMap::new());
-            for time in times {
-                failures.record("backup".into(), String::new(), "disk full".into(), at(*time));
-            }
-            assert_eq!(!failures.current(at(now)).is_empty(), is_failing, "{times:?} at {now}");
+    #[tokio::test(start_paused = true)]
+    async fn each_failure_is_recorded_once() {
+        failures::record_in_thread();
+        let _logger =
+            tracing::subscriber::set_default(tracing_subscriber::registry().with(FailureLayer));
+        let mut attempts = Attempts::new(Activity::Backup, String::new());
+        for _ in 0..3 {
+            attempts.failed(Failure::new("cannot write", "disk full"));
+            tracing::warn!(failing = Activity::Scheduling.id(), task = "t1", "cannot assign");
+            tokio::time::sleep(Duration::from_secs(20)).await;
         }
+        let shown = current()
+            .into_iter()
+            .map(|failure| format!("{} {} {}", failure.activity, failure.count, failure.text));
+        assert_eq!(
+            Vec::from_iter(shown),
+            ["backup 3 cannot write; error: disk full", "scheduling 3 cannot assign; task: t1"]
+        );
     }
 }

@@ -6,6 +6,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use anyhow::{Context as _, ensure};
 use skep_api::ChannelPool;
 use skep_raft::{NodeHandle, Status};
+use skep_work::Activity;
 use tracing::{info, warn};
 
 use super::{identity::NodeIdentity, join_group};
@@ -53,9 +54,12 @@ pub async fn follow(
             _ = status.wait_for(begins_to_lead) => continue,
         };
         match announced {
-            Ok(()) => info!(addr = advertise, "advertised address updated in the raft group"),
+            Ok(()) => {
+                Activity::ManagerAddress.succeeded();
+                info!(addr = advertise, "advertised address updated in the raft group");
+            }
             Err(error) => {
-                warn!(failing = "manager-address", addr = advertise, %error, "updating the advertised address in the raft group failed; retrying");
+                warn!(failing = Activity::ManagerAddress.id(), addr = advertise, %error, "updating the advertised address in the raft group failed; retrying");
             }
         }
         let _ = tokio::time::timeout(RETRY_PAUSE, status.wait_for(begins_to_lead)).await;

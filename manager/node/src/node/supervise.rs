@@ -15,6 +15,7 @@ use skep_ca::{
     enroll::{self, Managers},
     renewal::{self, Renewals},
 };
+use skep_work::Activity;
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
@@ -243,6 +244,7 @@ impl Supervisor {
                 };
                 match started {
                     Ok(manager) => {
+                        Activity::ManagerStart.succeeded();
                         // An operator has promoted it.
                         if std::mem::take(&mut was_worker) {
                             self.parts.files.delete_removed_manager().await;
@@ -252,7 +254,7 @@ impl Supervisor {
                         running = Some(manager);
                     }
                     Err(error) => {
-                        warn!(failing = "manager-start", %error, "starting the manager failed; retrying");
+                        warn!(failing = Activity::ManagerStart.id(), %error, "starting the manager failed; retrying");
                         if lost_log {
                             let text = format!("{LOST_LOG}; not yet: {error}");
                             self.manager_error.send_replace(Some(text));

@@ -15,6 +15,7 @@ use skep_proto::{
 };
 use skep_resources::RecordError;
 use skep_store::{Commit, Event, Kind, Lagged, Selector, Store, Tables, Tx, UpdateError, Watcher};
+use skep_work::Activity;
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep_until},
@@ -147,7 +148,7 @@ impl Supervisor {
                 | UpdateError::Refused(skep_store::Refusal::TooLarge)),
             ) = result
             {
-                tracing::error!(failing = "orchestration", %error, "writing the state of an update failed; retrying");
+                tracing::error!(failing = Activity::Orchestration.id(), %error, "writing the state of an update failed; retrying");
             }
         }
         busy

@@ -16,6 +16,7 @@ use skep_proto::{
     swarmkit::{Node, Task, TaskState, TaskStatus},
 };
 use skep_store::{Commit, Event, Kind, Selector, Store, StoreError, Tx, UpdateError};
+use skep_work::Activity;
 use tokio::time::sleep;
 
 /// SwarmKit's reason for it.
@@ -86,7 +87,7 @@ async fn enforce(store: &Store, nodes: &BTreeSet<NodeId>) -> Result<(), Refused>
         match result {
             Ok(()) => {}
             Err(UpdateError::Aborted(error)) => {
-                tracing::warn!(failing = "scheduling", %error, "rejecting a misplaced task failed");
+                tracing::warn!(failing = Activity::Scheduling.id(), %error, "rejecting a misplaced task failed");
             }
             Err(error) => {
                 tracing::debug!(%error, "rejecting misplaced tasks was refused; retrying");

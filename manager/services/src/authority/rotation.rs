@@ -13,6 +13,7 @@ use skep_proto::{
     swarmkit::{Cluster, IssuanceStatus, Node, RootCa, issuance_status::State},
 };
 use skep_store::{Commit, Event, Kind, Selector, Store, StoreError, Tables, UpdateError};
+use skep_work::Activity;
 
 use super::{request::state, signers::with_source};
 
@@ -45,7 +46,7 @@ pub async fn run(store: Store, cluster_id: ClusterId) {
                 },
                 () = tokio::time::sleep(ROUND_INTERVAL), if rotating => {
                     if let Err(error) = round(&store, &cluster_id).await {
-                        tracing::warn!(failing = "certificate-signing", error = %with_source(&error), "a round of the root rotation failed; it is tried again");
+                        tracing::warn!(failing = Activity::CertificateSigning.id(), error = %with_source(&error), "a round of the root rotation failed; it is tried again");
                     }
                 }
             }

@@ -14,6 +14,7 @@ use skep_proto::{
     swarmkit::{Cluster, IssuanceStatus, Node, issuance_status::State},
 };
 use skep_store::{Commit, Event, Kind, Selector, Store, StoreError, UpdateError, Watcher};
+use skep_work::Activity;
 use tokio::{
     sync::watch,
     time::{Instant, MissedTickBehavior, interval_at},
@@ -147,7 +148,7 @@ impl Signer {
         self.signers = match signers {
             Some(Ok(signers)) => Some(Arc::new(signers)),
             Some(Err(error)) => {
-                tracing::error!(failing = "certificate-signing", error = %with_source(&error), "the cluster's root CA cannot be used: nothing is signed");
+                tracing::error!(failing = Activity::CertificateSigning.id(), error = %with_source(&error), "the cluster's root CA cannot be used: nothing is signed");
                 None
             }
             None => None,
@@ -171,7 +172,7 @@ impl Signer {
             }
         }
         if let Some(why) = delayed {
-            tracing::warn!(failing = "certificate-signing", %why, "certificate requests wait; they are tried again");
+            tracing::warn!(failing = Activity::CertificateSigning.id(), %why, "certificate requests wait; they are tried again");
         }
         let mut progress = false;
         let ids: Vec<NodeId> = written.iter().map(|(task, ..)| task.node_id).collect();

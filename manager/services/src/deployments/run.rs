@@ -15,6 +15,7 @@ use skep_proto::{
     swarmkit::Config,
 };
 use skep_store::{Action, Commit, Event, Kind, Lagged, Select, Selector, Tx, Watcher};
+use skep_work::Activity;
 use tokio::{
     sync::Notify,
     task::JoinSet,
@@ -177,7 +178,7 @@ impl Deployer {
             }
             Err(failed) => {
                 let write = failed.write.describe();
-                warn!(failing = "deployment", subject = stack, write, error = %failed.error, "a write of a deployment was refused");
+                warn!(failing = Activity::Deployment.id(), subject = stack, write, error = %failed.error, "a write of a deployment was refused");
                 controller.refused(failed.write, &failed.error.to_string());
                 *rest += REFUSED_DELAY;
             }

@@ -11,6 +11,7 @@ use skep_proto::{
     swarmkit::{Node, Service, Task, TaskState},
 };
 use skep_store::{By, Change, Commit, Event, Object, Store, StoreError, Tables, Tx, UpdateError};
+use skep_work::Activity;
 
 use super::labels;
 
@@ -43,9 +44,12 @@ impl Reconciler {
     pub async fn run(&mut self, store: &Store) -> bool {
         if self.form.is_none() {
             match reconcile(store).await {
-                Ok(form) => self.form = Some(form),
+                Ok(form) => {
+                    Activity::Pairing.succeeded();
+                    self.form = Some(form);
+                }
                 Err(error) => {
-                    tracing::warn!(failing = "pairing", %error, "updating paired nodes failed; retrying")
+                    tracing::warn!(failing = Activity::Pairing.id(), %error, "updating paired nodes failed; retrying")
                 }
             }
         }

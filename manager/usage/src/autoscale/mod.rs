@@ -23,6 +23,7 @@ use skep_proto::{
 };
 use skep_resources::{RecordError, autoscaling};
 use skep_store::{Store, Tx};
+use skep_work::Activity;
 use tokio::time::{Instant, sleep};
 
 use self::{
@@ -94,13 +95,15 @@ pub async fn run(store: Store, reports: Reports, queries: MetricQuery, clock: Cl
                 memories.entry(id.clone()).or_insert(previous.remove(id).unwrap_or_else(first));
             match autoscaling::get(&view, id) {
                 Ok(record) => changes.extend(memory.decide(seen, measured, record.hold)),
-                Err(error) => tracing::warn!(failing = "autoscaler", %error, "replicas are held"),
+                Err(error) => {
+                    tracing::warn!(failing = Activity::Autoscaler.id(), %error, "replicas are held")
+                }
             }
         }
         if let Some(error) =
             store.batch_of_any_size(&changes, apply).await.into_iter().find_map(Result::err)
         {
-            tracing::warn!(failing = "autoscaler", %error, "storing a decision failed; retrying");
+            tracing::warn!(failing = Activity::Autoscaler.id(), %error, "storing a decision failed; retrying");
         }
     }
 }

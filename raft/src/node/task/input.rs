@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use skep_work::Activity;
 use tokio::time::Instant;
 
 use super::{Finished, HAND_OVER, Task};
@@ -65,7 +66,7 @@ impl<S: StateMachine> Task<S> {
             Finished::Staged(Err(StageError::Storage(error))) => self.storage_failed(error),
             Finished::Staged(Err(StageError::Contents(error))) => {
                 tracing::error!(
-                    failing = "raft-snapshot",
+                    failing = Activity::RaftSnapshot.id(),
                     "a raft snapshot could not be taken: {error:?}"
                 );
                 self.core.snapshot_failed();

@@ -1,4 +1,4 @@
-//! Exponential backoff, for all retries of a node. Pure: the caller provides random numbers.
+//! Exponential backoff. Pure: the caller provides random numbers.
 
 use std::time::Duration;
 

@@ -265,6 +265,17 @@ impl Node {
         self.security.identity()
     }
 
+    /// Waits for the node's first session. Returns whether it has one in time.
+    pub async fn wait_for_session(&self, limit: Duration) -> bool {
+        let mut agent = self.agent.clone();
+        let registered = agent.wait_for(|state| state.session_id.is_some());
+        let registered = tokio::time::timeout(limit, registered).await.is_ok_and(|r| r.is_ok());
+        if !registered {
+            tracing::warn!("no session with a manager yet; continuing in the background");
+        }
+        registered
+    }
+
     /// The certificate, key and roots.
     pub fn security(&self) -> &SecurityConfig {
         &self.security

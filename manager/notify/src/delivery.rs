@@ -2,17 +2,14 @@
 
 use std::time::Duration;
 
-use futures::{StreamExt as _, stream::FuturesUnordered};
 use skep_proto::skep::{Notification, NotificationFormat, NotificationReceiver as Receiver};
-use tokio::time::sleep;
-use tracing::warn;
+use skep_work::{Activity, Failure, Next, Policy, Worker, Workers};
+use tokio::time::Instant;
 
 use crate::{Notifier, format, http::SendError, receivers};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
-/// The delay after a failure doubles from the first of these to the second.
-const RETRY_DELAY_MIN: Duration = Duration::from_secs(5);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
+const BACKOFF: Policy = Policy::doubling(Duration::from_secs(5), Duration::from_secs(60));
 /// The longest delay that a receiver may ask for.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(15 * 60);
 
@@ -24,66 +21,88 @@ pub struct Outcome {
 }
 
 pub async fn run(notifier: &Notifier) {
-    let (mut served, mut running) = (Vec::<Receiver>::new(), FuturesUnordered::new());
+    let mut workers = Workers::new(Activity::Notifications, BACKOFF);
     loop {
         let (all, changed) = receivers::watch(&notifier.store);
+        workers.retain(|id| all.iter().any(|receiver| receivers::id(receiver) == *id));
         for receiver in all {
-            if !served.iter().any(|own| receivers::is_same(own, &receiver)) {
-                served.push(receiver.clone());
-                running.push(serve(notifier, receiver));
-            }
+            workers.wake(receivers::id(&receiver), |_| Delivery {
+                notifier: notifier.clone(),
+                id: receivers::id(&receiver),
+                heartbeat_at: Instant::now(),
+                sent: None,
+            });
         }
         tokio::select! {
             () = changed => {}
-            Some(gone) = running.next() => served.retain(|own| !receivers::is_same(own, &gone)),
+            _ = workers.next_ended() => {}
         }
     }
 }
 
-/// Returns the receiver when it was removed.
-async fn serve(notifier: &Notifier, served: Receiver) -> Receiver {
-    let mut delay = RETRY_DELAY_MIN;
-    loop {
-        let (all, changed) = receivers::watch(&notifier.store);
-        let Some(receiver) = all.into_iter().find(|own| receivers::is_same(own, &served)) else {
-            return served;
+/// Sends the messages or the heartbeats of one receiver.
+struct Delivery {
+    notifier: Notifier,
+    id: receivers::Id,
+    heartbeat_at: Instant,
+    /// The receiver has this message, but it is still in the outbox.
+    sent: Option<Notification>,
+}
+
+impl Worker for Delivery {
+    fn subject(&self) -> String {
+        self.id.name.clone()
+    }
+
+    async fn pass(&mut self) -> Result<Next, Failure> {
+        let Some(receiver) = receivers::find(&self.notifier.store, &self.id) else {
+            return Ok(Next::Gone);
         };
-        if receiver.outbox.is_empty() && receiver.format() != NotificationFormat::Heartbeat {
-            changed.await;
-            continue;
+        if let Some(message) = receiver.outbox.first() {
+            self.deliver(&receiver, message).await?;
+            return Ok(Next::Now);
         }
-        drop(changed);
-        let Err(error) = deliver(notifier, &receiver).await else {
-            delay = RETRY_DELAY_MIN;
-            continue;
-        };
-        warn!(failing = "notifications", subject = receiver.name, %error, "cannot notify");
-        let asked = match error {
-            SendError::Refused { retry_after: Some(asked), .. } => asked.min(RETRY_AFTER_MAX),
-            _ => Duration::ZERO,
-        };
-        sleep(delay.max(asked)).await;
-        delay = (2 * delay).min(RETRY_DELAY_MAX);
+        if receiver.format() != NotificationFormat::Heartbeat {
+            return Ok(Next::OnChange);
+        }
+        if self.heartbeat_at <= Instant::now() {
+            self.send(&receiver, &Notification::default()).await?;
+            self.heartbeat_at = Instant::now() + HEARTBEAT_INTERVAL;
+        }
+        Ok(Next::At(self.heartbeat_at))
     }
 }
 
-/// Sends the oldest message, or a heartbeat. Returns when the next one may be sent.
-async fn deliver(notifier: &Notifier, receiver: &Receiver) -> Result<(), SendError> {
-    // A leader without a quorum must neither look alive nor repeat what its successor sends.
-    while notifier.group.read_barrier().await.is_err() {
-        sleep(RETRY_DELAY_MIN).await;
+impl Delivery {
+    /// Sends a message once, and removes it from the outbox.
+    async fn deliver(
+        &mut self,
+        receiver: &Receiver,
+        message: &Notification,
+    ) -> Result<(), Failure> {
+        if self.sent.as_ref() != Some(message) {
+            self.send(receiver, message).await?;
+            self.sent = Some(message.clone());
+        }
+        let remove = |stored: &mut Receiver| stored.outbox.retain(|queued| queued != message);
+        let removed = receivers::modify(&self.notifier.store, receiver, remove).await;
+        removed.map_err(|error| Failure::new("cannot remove a sent message", error))?;
+        self.sent = None;
+        Ok(())
     }
-    let Some(message) = receiver.outbox.first() else {
-        notifier.send(receiver, &Notification::default()).await?;
-        sleep(HEARTBEAT_INTERVAL).await;
-        return Ok(());
-    };
-    notifier.send(receiver, message).await?;
-    let remove = |stored: &mut Receiver| stored.outbox.retain(|own| own != message);
-    while receivers::modify(&notifier.store, receiver, remove).await.is_err() {
-        sleep(RETRY_DELAY_MIN).await;
+
+    async fn send(&self, receiver: &Receiver, message: &Notification) -> Result<(), Failure> {
+        // A leader without a quorum must neither look alive nor repeat what its successor sends.
+        let barrier = self.notifier.group.read_barrier().await;
+        barrier.map_err(|error| Failure::new("cannot notify", error))?;
+        self.notifier.send(receiver, message).await.map_err(|error| {
+            let asked = match error {
+                SendError::Refused { retry_after: Some(asked), .. } => asked.min(RETRY_AFTER_MAX),
+                _ => Duration::ZERO,
+            };
+            Failure::new("cannot notify", error).retry_after(asked)
+        })
     }
-    Ok(())
 }
 
 impl Notifier {

@@ -18,9 +18,22 @@ fn is_of_receiver(event: &Event) -> bool {
     change.object().is_some_and(|resource| resource.kind == Receiver::KIND)
 }
 
-/// Whether these are versions of one receiver. A name may be removed and added again.
-pub fn is_same(one: &Receiver, other: &Receiver) -> bool {
-    (&one.name, &one.url, one.created_at) == (&other.name, &other.url, other.created_at)
+/// What all versions of one receiver have in common. A name may be removed and added again.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Id {
+    pub name: String,
+    url: String,
+    created_at: i64,
+}
+
+pub fn id(receiver: &Receiver) -> Id {
+    Id { name: receiver.name.clone(), url: receiver.url.clone(), created_at: receiver.created_at }
+}
+
+/// The current version of a receiver, if it can be read.
+pub fn find(store: &Store, wanted: &Id) -> Option<Receiver> {
+    let stored = skep_resources::get::<Receiver>(&store.view(), &[&wanted.name]).ok()?;
+    stored.filter(|receiver| id(receiver) == *wanted)
 }
 
 /// Changes a receiver, unless it was removed.
@@ -31,7 +44,9 @@ pub async fn modify(
 ) -> Result<(), UpdateError<RecordError>> {
     let written = store.update(|tx| {
         let stored = skep_resources::get(tx, &[&receiver.name])?;
-        let Some(mut stored) = stored.filter(|own| is_same(own, receiver)) else { return Ok(()) };
+        let Some(mut stored) = stored.filter(|stored| id(stored) == id(receiver)) else {
+            return Ok(());
+        };
         change(&mut stored);
         skep_resources::save(tx, &stored)
     });

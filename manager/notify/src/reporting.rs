@@ -1,11 +1,11 @@
 //! The leader's loop that checks the swarm and queues messages. Without receivers it only waits.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use skep_objects::names;
 use skep_proto::skep::{Notification, NotificationFormat, NotificationReceiver as Receiver};
+use skep_work::{Activity, Attempts, Failure};
 use tokio::time::{Instant, sleep_until};
-use tracing::warn;
 
 use crate::{
     Notifier,
@@ -27,9 +27,11 @@ pub trait Checker: Send {
 
 pub async fn run(notifier: &Notifier, mut checker: impl Checker) {
     let mut history = History::new(Instant::now());
+    let mut attempts = BTreeMap::<String, Attempts>::new();
     loop {
         let (mut receivers, changed) = receivers::watch(&notifier.store);
         receivers.retain(|receiver| receiver.format() != NotificationFormat::Heartbeat);
+        attempts.retain(|name, _| receivers.iter().any(|receiver| receiver.name == *name));
         if receivers.is_empty() {
             changed.await;
             history = History::new(Instant::now());
@@ -39,22 +41,28 @@ pub async fn run(notifier: &Notifier, mut checker: impl Checker) {
         let now = Instant::now();
         if let Some(check) = checker.check(history.is_changing()).await {
             history.add(check, now);
-            for receiver in receivers.iter().filter(|own| own.outbox.len() < OUTBOX_MAX) {
-                queue(notifier, receiver, &history).await;
+            for receiver in receivers.iter().filter(|receiver| receiver.outbox.len() < OUTBOX_MAX) {
+                let attempts = attempts.entry(receiver.name.clone()).or_insert_with_key(|name| {
+                    Attempts::new(Activity::Notifications, name.clone())
+                });
+                match queue(notifier, receiver, &history).await {
+                    Ok(()) => attempts.succeeded(),
+                    Err(failure) => attempts.failed(failure),
+                }
             }
         }
         sleep_until(now + CHECK_INTERVAL).await;
     }
 }
 
-async fn queue(notifier: &Notifier, receiver: &Receiver, history: &History) {
+async fn queue(notifier: &Notifier, receiver: &Receiver, history: &History) -> Result<(), Failure> {
     let name_of = |id: &str| names::replace_ids(&notifier.store.view(), id.into(), &[id.into()]);
-    let Some(Composed { message, reported }) = compose(receiver, history, name_of) else { return };
+    let Some(Composed { message, reported }) = compose(receiver, history, name_of) else {
+        return Ok(());
+    };
     let written = receivers::modify(&notifier.store, receiver, |stored| {
         stored.reported = reported;
         stored.outbox.push(Notification { created_at: notifier.now(), ..message });
     });
-    if let Err(error) = written.await {
-        warn!(failing = "notifications", subject = receiver.name, %error, "cannot queue a message");
-    }
+    written.await.map_err(|error| Failure::new("cannot queue a message", error))
 }

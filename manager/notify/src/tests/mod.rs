@@ -4,6 +4,7 @@ mod world;
 
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use skep_proto::skep::{NotificationFormat as Format, NotificationItem as Item};
+use skep_work::{Activity, failures};
 
 use self::world::{World, pass};
 
@@ -115,6 +116,22 @@ async fn a_failing_receiver_is_retried_with_backoff_and_delays_no_heartbeat() {
     world.outside().is_down = false;
     pass(61).await;
     assert_eq!(world.field("text"), ["Problem: node-down a", "Resolved: node-down a"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_receiver_is_recorded_until_its_first_success() {
+    failures::record_in_thread();
+    let world = World::new().await;
+    world.outside().is_down = true;
+    world.show(&[problem("node-down", &["a"])], 600).await;
+    let failing = failures::current().remove(0);
+    assert_eq!((failing.activity, &*failing.subject), (Activity::Notifications, "chat"));
+    world.outside().is_down = false;
+    while world.field("text").is_empty() {
+        assert_eq!(failures::current().len(), 1);
+        pass(1).await;
+    }
+    assert_eq!(failures::current(), []);
 }
 
 /// From the user's side: beginnings and ends alternate, and the last word is true.

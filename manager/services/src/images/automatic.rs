@@ -1,8 +1,7 @@
 //! The leader's loop, which cleans the nodes whose disks fill up.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures::{StreamExt as _, stream::FuturesUnordered};
 use skep_objects::{
     image_cleanup::{ImageCleanup, used_percent},
     names,
@@ -12,83 +11,114 @@ use skep_proto::{
     skep::{ContainerAccess, DiskSpace},
     swarmkit::Node,
 };
-use tokio::time::{Instant, MissedTickBehavior, interval};
-use tracing::{info, warn};
+use skep_work::{Activity, Failure, Next, Policy, Worker, Workers};
+use tokio::{
+    sync::{Semaphore, watch},
+    time::{Instant, MissedTickBehavior, interval},
+};
+use tracing::info;
 
 use super::Cleaner;
 
 /// Nodes report their disks at this interval.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Delay before a node is asked again, unless the usage of its disk changes.
-const RETRY_DELAY: Duration = Duration::from_secs(60);
+/// A node that stays full is cleaned at this interval, and whenever the usage of its disk changes.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
+const BACKOFF: Policy = Policy::doubling(Duration::from_secs(15), REPEAT_INTERVAL);
 /// Nodes that are cleaned at a time.
 const NODES_MAX: usize = 64;
 
-struct Attempt {
+/// What all workers share.
+struct Context {
+    cleaner: Cleaner,
+    /// By the ID of the node.
+    full_nodes: watch::Sender<BTreeMap<String, FullNode>>,
+    /// It is fair, so nodes that stay full keep no others waiting.
+    permits: Semaphore,
+}
+
+#[derive(Clone)]
+struct FullNode {
+    node: Arc<Node>,
     used_percent: u64,
-    ended_at: Option<Instant>,
+}
+
+/// Cleans one node while its disk is too full.
+struct Cleanup {
+    context: Arc<Context>,
+    node: Arc<Node>,
+    last_success: Option<Success>,
+}
+
+struct Success {
+    used_percent: u64,
+    ended_at: Instant,
 }
 
 /// Never returns; safe to drop.
 pub async fn run(cleaner: Cleaner) {
-    let mut attempts: HashMap<String, Attempt> = HashMap::new();
-    let (mut ticks, mut running) = (interval(CHECK_INTERVAL), FuturesUnordered::new());
+    let permits = Semaphore::new(NODES_MAX);
+    let context = Arc::new(Context { cleaner, full_nodes: Default::default(), permits });
+    let mut workers = Workers::new(Activity::ImageCleanup, BACKOFF);
+    let mut ticks = interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             _ = ticks.tick() => {}
-            Some(id) = running.next() => {
-                attempts.entry(id).and_modify(|attempt| attempt.ended_at = Some(Instant::now()));
-                continue;
-            }
+            _ = workers.next_ended() => continue,
         }
-        let mut due = due_nodes(&cleaner);
-        // Nodes that stay full must not keep others waiting.
-        due.sort_by_key(|(node, _)| attempts.get(&node.id).map(|attempt| attempt.ended_at));
-        let mut previous = std::mem::take(&mut attempts);
-        for (node, used_percent) in due {
-            let last = previous.remove(&node.id);
-            if running.len() < NODES_MAX
-                && last.as_ref().is_none_or(|last| last.allows_next(used_percent))
-            {
-                attempts.insert(node.id.clone(), Attempt { used_percent, ended_at: None });
-                running.push(clean(&cleaner, node));
-            } else {
-                attempts.extend(last.map(|last| (node.id.clone(), last)));
-            }
+        context.full_nodes.send_replace(full_nodes(&context.cleaner));
+        let full_nodes = context.full_nodes.borrow();
+        workers.retain(|id| full_nodes.contains_key(id));
+        for (id, FullNode { node, .. }) in full_nodes.iter() {
+            let create =
+                |_| Cleanup { context: context.clone(), node: node.clone(), last_success: None };
+            workers.wake(id.clone(), create);
         }
     }
 }
 
-impl Attempt {
-    fn allows_next(&self, used_percent: u64) -> bool {
-        self.ended_at
-            .is_some_and(|at| used_percent != self.used_percent || at.elapsed() >= RETRY_DELAY)
+impl Worker for Cleanup {
+    fn subject(&self) -> String {
+        names::hostname(&self.node).to_owned()
+    }
+
+    async fn pass(&mut self) -> Result<Next, Failure> {
+        let full = self.context.full_nodes.borrow().get(&self.node.id).cloned();
+        let Some(FullNode { node, used_percent }) = full else { return Ok(Next::Gone) };
+        self.last_success.take_if(|last| {
+            last.used_percent != used_percent || last.ended_at.elapsed() >= REPEAT_INTERVAL
+        });
+        if self.last_success.is_none() {
+            let _permit = self.context.permits.acquire().await;
+            clean(&self.context.cleaner, &node).await?;
+            self.last_success = Some(Success { used_percent, ended_at: Instant::now() });
+        }
+        Ok(Next::OnChange)
     }
 }
 
-/// The nodes whose disks are too full, with the used percentage.
-fn due_nodes(cleaner: &Cleaner) -> Vec<(Arc<Node>, u64)> {
+/// The nodes whose disks are too full, by ID.
+fn full_nodes(cleaner: &Cleaner) -> BTreeMap<String, FullNode> {
     let view = cleaner.store.view();
     let setting = ImageCleanup::of(&view);
     if setting == ImageCleanup::Off {
-        return Vec::new();
+        return BTreeMap::new();
     }
     let samples = cleaner.reports.samples();
     let due = view.all::<Node>().filter(|node| !is_paired_daemon(node)).filter_map(|node| {
         let report =
             samples.of_node(node).filter(|report| report.access() == ContainerAccess::All)?;
         let disk = report.image_disk.as_ref().filter(|disk| setting.is_due(disk))?;
-        Some((node.clone(), used_percent(disk)))
+        Some((node.id.clone(), FullNode { node: node.clone(), used_percent: used_percent(disk) }))
     });
     due.collect()
 }
 
-/// Returns the ID of the node.
-async fn clean(cleaner: &Cleaner, node: Arc<Node>) -> String {
+async fn clean(cleaner: &Cleaner, node: &Node) -> Result<(), Failure> {
     let is_due = |disk: &DiskSpace| ImageCleanup::of(&cleaner.store.view()).is_due(disk);
-    let name = names::hostname(&node);
-    let error = match cleaner.clean(&node, false, is_due).await {
+    let name = names::hostname(node);
+    let error = match cleaner.clean(node, false, is_due).await {
         Ok(outcome) => {
             for image in &outcome.removed {
                 info!(node = name, image = image.references.first(), "removed an old image");
@@ -97,8 +127,5 @@ async fn clean(cleaner: &Cleaner, node: Arc<Node>) -> String {
         }
         Err(status) => Some(status.message().to_owned()),
     };
-    if let Some(error) = error {
-        warn!(node = name, error, "cannot remove old images");
-    }
-    node.id.clone()
+    error.map_or(Ok(()), |error| Err(Failure::new("cannot remove old images", error)))
 }

@@ -1,47 +1,41 @@
 //! Runs a worker for each volume, and wakes it when something changes.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
-use futures::{StreamExt as _, stream::FuturesUnordered};
-use skep_plugins::Plugins;
+use skep_plugins::{BACKOFF, Plugins};
 use skep_proto::{ids::VolumeId, skep::ClusterVolumeRecord, swarmkit::Volume};
 use skep_raft_group::RaftGroup;
 use skep_store::{Event, Kind, Selector, Store, Tables};
-use tokio::sync::{Notify, Semaphore};
+use skep_work::{Activity, Workers};
+use tokio::sync::Semaphore;
 
-use crate::worker::{self, Context};
+use crate::worker::{Context, VolumeWorker};
 
 /// Concurrent calls, without slow ones. Each has a connection.
 pub(crate) const CALLS_MAX: usize = 64;
 
 /// Serves the cluster volumes while this manager leads. Never returns; safe to drop.
 pub async fn run(store: Store, group: Arc<dyn RaftGroup>, plugins: Plugins) {
-    let context = Context { store, group, plugins, calls: Semaphore::new(CALLS_MAX) };
-    let mut workers = FuturesUnordered::new();
-    let mut wakers: BTreeMap<VolumeId, Arc<Notify>> = BTreeMap::new();
+    let context = Arc::new(Context { store, group, plugins, calls: Semaphore::new(CALLS_MAX) });
+    let mut workers = Workers::new(Activity::ClusterVolumes, BACKOFF);
     loop {
         // A swarm without volumes does not pay for another watch of its tasks.
-        let is_idle = wakers.is_empty();
+        let is_idle = workers.is_empty();
         let kinds: &[Kind] =
             if is_idle { &[Kind::Volume] } else { &[Kind::Volume, Kind::Task, Kind::Node] };
         let (view, mut watcher) = context.store.watch(Selector::kinds(kinds));
         let mut changed = all(&view);
-        changed.extend(wakers.keys());
+        changed.extend(workers.keys());
         drop(view);
         loop {
             for id in changed.drain(..) {
-                let start = || {
-                    let waker = Arc::new(Notify::new());
-                    workers.push(worker::run(&context, id, waker.clone()));
-                    waker
-                };
-                wakers.entry(id).or_insert_with(start).notify_one();
+                workers.wake(id, |wakes| VolumeWorker::new(context.clone(), id, wakes));
             }
-            if wakers.is_empty() != is_idle {
+            if workers.is_empty() != is_idle {
                 break;
             }
             tokio::select! {
-                Some(id) = workers.next() => drop(wakers.remove(&id)),
+                _ = workers.next_ended() => {}
                 commit = watcher.next() => {
                     let Ok(commit) = commit else { break };
                     let events = commit.events.iter();

@@ -26,6 +26,7 @@ use skep_store::{
     solo::{Solo, lead_alone},
 };
 use skep_test_storage::Storage;
+use skep_work::{Activity, failures};
 use tokio::{task::JoinSet, time::sleep};
 use tonic::Status;
 
@@ -190,6 +191,23 @@ async fn a_leader_without_a_quorum_makes_no_call() {
     swarm.group.set_leads(false);
     swarm.create(new_volume("data")).await;
     assert_eq!(swarm.storage.state().calls, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_pass_is_recorded_until_the_first_success() {
+    failures::record_in_thread();
+    let swarm = Swarm::new().await;
+    swarm.group.set_leads(false);
+    swarm.create(new_volume("data")).await;
+    sleep(HOUR).await;
+    let failing = failures::current().remove(0);
+    assert_eq!((failing.activity, &*failing.subject), (Activity::ClusterVolumes, "data"));
+    swarm.group.set_leads(true);
+    while swarm.get::<Volume>("data").volume_info.is_none() {
+        assert_eq!(failures::current().len(), 1);
+        sleep(SETTLE).await;
+    }
+    assert_eq!(failures::current(), []);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,16 +1,17 @@
-//! The loop of one volume. It makes one call at a time, as CSI asks.
+//! The worker of one volume. It makes one call at a time, as CSI asks.
 
 use std::{collections::BTreeMap, convert::Infallible, pin::pin, sync::Arc, time::Duration};
 
 use skep_objects::cluster_volumes::{driver, name};
-use skep_plugins::{Plugins, error_line, retry_delay};
+use skep_plugins::{BACKOFF, Plugins, error_line};
 use skep_proto::{ids::VolumeId, swarmkit::Volume};
 use skep_raft_group::RaftGroup;
 use skep_resources::{RecordError, cluster_volumes as records};
 use skep_store::{Store, UpdateError};
+use skep_work::{Failure, Next, Retry, Wakes, Worker};
 use tokio::{
-    sync::{Notify, Semaphore},
-    time::{Instant, sleep, timeout, timeout_at},
+    sync::Semaphore,
+    time::{Instant, timeout},
 };
 use tonic::{Code, Status};
 
@@ -38,19 +39,20 @@ pub struct Context {
     pub calls: Semaphore,
 }
 
-struct Worker<'c> {
-    context: &'c Context,
+pub struct VolumeWorker {
+    context: Arc<Context>,
     id: VolumeId,
-    changed: &'c Notify,
-    failures: BTreeMap<Step, Failure>,
+    wakes: Wakes,
+    failures: BTreeMap<Step, FailedCall>,
     release_at: Option<Instant>,
 }
 
-#[derive(Default)]
-struct Failure {
-    count: u32,
-    /// `None` if the call must not be repeated.
-    retry_at: Option<Instant>,
+/// A plugin's error does not fail the pass. It is stored in the volume, which makes it a finding,
+/// and the calls for other nodes must not wait for its backoff.
+struct FailedCall {
+    retry: Retry,
+    /// Whether the call must not be repeated.
+    is_final: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -63,44 +65,30 @@ enum StepError {
     Outdated,
 }
 
-/// When the next pass is due, unless something changes before.
-enum Next {
-    Now,
-    At(Instant),
-    OnChange,
-    Removed,
-}
+impl Worker for VolumeWorker {
+    fn subject(&self) -> String {
+        self.id.to_string()
+    }
 
-/// Works until the volume is removed, and returns its ID.
-pub async fn run(context: &Context, id: VolumeId, changed: Arc<Notify>) -> VolumeId {
-    let mut worker =
-        Worker { context, id, changed: &changed, failures: BTreeMap::new(), release_at: None };
-    let mut failed_passes = 0_u32;
-    loop {
-        let next = worker.pass().await;
-        failed_passes = if next.is_ok() { 0 } else { failed_passes.saturating_add(1) };
-        match next {
-            Ok(Next::Now) => {}
-            Ok(Next::At(time)) => drop(timeout_at(time, changed.notified()).await),
-            Ok(Next::OnChange) => changed.notified().await,
-            Ok(Next::Removed) => return id,
-            Err(error) => {
-                tracing::warn!(failing = "cluster-volumes", subject = %id, %error, "retrying");
-                sleep(retry_delay(failed_passes)).await;
-            }
-        }
+    async fn pass(&mut self) -> Result<Next, Failure> {
+        self.advance().await.map_err(|error| Failure::new("cannot serve a cluster volume", error))
     }
 }
 
-impl Worker<'_> {
-    async fn pass(&mut self) -> Result<Next, StepError> {
+impl VolumeWorker {
+    pub fn new(context: Arc<Context>, id: VolumeId, wakes: Wakes) -> VolumeWorker {
+        VolumeWorker { context, id, wakes, failures: BTreeMap::new(), release_at: None }
+    }
+
+    /// Reconciles the volume, and makes the next call that is due.
+    async fn advance(&mut self) -> Result<Next, StepError> {
         let (store, id, now) = (&self.context.store, self.id, Instant::now());
         let may_release = self.release_at.take_if(|time| *time <= now).is_some();
         let volume = store.update(|tx| {
             transitions::reconcile(tx, id, may_release)?;
             Ok(tx.get::<Volume>(&id).cloned())
         });
-        let Some(volume) = volume.await? else { return Ok(Next::Removed) };
+        let Some(volume) = volume.await? else { return Ok(Next::Gone) };
 
         let (view, steps) = (store.view(), Step::all(&volume));
         let release_at = self.release_at.unwrap_or(now + RELEASE_DELAY);
@@ -110,8 +98,8 @@ impl Worker<'_> {
 
         // First attempts come first, so that a node whose calls time out delays others only once.
         let first_attempt = steps.iter().find(|step| !self.failures.contains_key(step));
-        let retries = self.failures.iter().filter_map(|(step, own)| Some((own.retry_at?, step)));
-        let retry = retries.min();
+        let repeatable = self.failures.iter().filter(|(_, call)| !call.is_final);
+        let retry = repeatable.map(|(step, call)| (call.retry.due_at(), step)).min();
         let due_retry = retry.filter(|(time, _)| *time <= now).map(|(_, step)| step);
         let Some(step) = first_attempt.or(due_retry).cloned() else {
             let times = retry.map(|(time, _)| time).into_iter().chain(self.release_at);
@@ -124,8 +112,8 @@ impl Worker<'_> {
     async fn attempt(&mut self, volume: &Volume, step: Step) -> Result<(), StepError> {
         let result = tokio::select! {
             biased;
-            result = self.call_with_permit(volume, &step) => result,
-            never = self.reconcile_changes() => match never {},
+            result = self.context.call_with_permit(self.id, volume, &step) => result,
+            never = self.context.reconcile_changes(self.id, &mut self.wakes) => match never {},
         };
         let outcome = match result {
             Err(StepError::Plugin(status)) => {
@@ -150,49 +138,6 @@ impl Worker<'_> {
             .await?)
     }
 
-    /// A drain must not wait for the end of a call.
-    async fn reconcile_changes(&self) -> Infallible {
-        loop {
-            self.changed.notified().await;
-            // The pass after the call repeats a write that has failed.
-            let _ =
-                self.context.store.update(|tx| transitions::reconcile(tx, self.id, false)).await;
-        }
-    }
-
-    async fn call_with_permit(&self, volume: &Volume, step: &Step) -> Result<Outcome, StepError> {
-        let permit = self.context.calls.acquire().await;
-        let mut call = pin!(self.call(volume, step));
-        if let Ok(result) = timeout(PERMIT_TIMEOUT, &mut call).await {
-            return result;
-        }
-        drop(permit);
-        call.await
-    }
-
-    async fn call(&self, volume: &Volume, step: &Step) -> Result<Outcome, StepError> {
-        let Context { store, group, plugins, .. } = self.context;
-        let Some(client) = Client::for_step(plugins, driver(volume), step).await? else {
-            return Ok(requests::skipped(volume, step));
-        };
-        if *step == Step::Create {
-            store
-                .update(|tx| records::modify(tx, &volume.id, |own| own.is_requested = true))
-                .await?;
-        }
-        // CSI has no fencing token, so a former leader could detach a volume that is in use again.
-        let asked_at = Instant::now();
-        if group.read_barrier().await.is_err()
-            || asked_at.elapsed() > PROOF_TIMEOUT
-            || !store.leads()
-        {
-            return Err(StepError::Outdated);
-        }
-        let volume = needing(&store.view(), self.id, step).ok_or(StepError::Outdated)?;
-        let request = requests::encode(&store.view(), &volume, step)?;
-        Ok(requests::decode(step, &client.call(step.path(), request).await?)?)
-    }
-
     async fn fail(
         &mut self,
         volume: &Volume,
@@ -203,15 +148,66 @@ impl Worker<'_> {
         let cause = error_line(&requests::redacted(&store.view(), volume, status.message()));
         let mut error =
             format!("plugin {} cannot {} it: {cause} ({code:?})", driver(volume), step.verb());
-        let failure = self.failures.entry(step.clone()).or_default();
-        failure.count = failure.count.saturating_add(1);
-        failure.retry_at = (!is_final(code)).then(|| Instant::now() + retry_delay(failure.count));
-        if is_final(code) {
+        let first = || FailedCall { retry: Retry::new(BACKOFF), is_final: false };
+        let call = self.failures.entry(step.clone()).or_insert_with(first);
+        call.retry.failed(Duration::ZERO);
+        call.is_final = is_final(code);
+        if call.is_final {
             error += &format!("; 'docker volume update {name}' tries again");
         }
-        if failure.count.is_power_of_two() {
-            tracing::warn!(volume = name, attempts = failure.count, "{error}");
+        let attempts = call.retry.failures();
+        if attempts.is_power_of_two() {
+            tracing::warn!(volume = name, attempts, "{error}");
         }
         Ok(store.update(|tx| transitions::fail(tx, self.id, &step, error)).await?)
+    }
+}
+
+impl Context {
+    /// A drain must not wait for the end of a call.
+    async fn reconcile_changes(&self, id: VolumeId, wakes: &mut Wakes) -> Infallible {
+        loop {
+            wakes.next().await;
+            // The pass after the call repeats a write that has failed.
+            let _ = self.store.update(|tx| transitions::reconcile(tx, id, false)).await;
+        }
+    }
+
+    async fn call_with_permit(
+        &self,
+        id: VolumeId,
+        volume: &Volume,
+        step: &Step,
+    ) -> Result<Outcome, StepError> {
+        let permit = self.calls.acquire().await;
+        let mut call = pin!(self.call(id, volume, step));
+        if let Ok(result) = timeout(PERMIT_TIMEOUT, &mut call).await {
+            return result;
+        }
+        drop(permit);
+        call.await
+    }
+
+    async fn call(&self, id: VolumeId, volume: &Volume, step: &Step) -> Result<Outcome, StepError> {
+        let Context { store, group, plugins, .. } = self;
+        let Some(client) = Client::for_step(plugins, driver(volume), step).await? else {
+            return Ok(requests::skipped(volume, step));
+        };
+        if *step == Step::Create {
+            store
+                .update(|tx| records::modify(tx, &volume.id, |record| record.is_requested = true))
+                .await?;
+        }
+        // CSI has no fencing token, so a former leader could detach a volume that is in use again.
+        let asked_at = Instant::now();
+        if group.read_barrier().await.is_err()
+            || asked_at.elapsed() > PROOF_TIMEOUT
+            || !store.leads()
+        {
+            return Err(StepError::Outdated);
+        }
+        let volume = needing(&store.view(), id, step).ok_or(StepError::Outdated)?;
+        let request = requests::encode(&store.view(), &volume, step)?;
+        Ok(requests::decode(step, &client.call(step.path(), request).await?)?)
     }
 }

@@ -19,12 +19,11 @@ use skep_proto::{
     swarmkit::{Task, TaskState},
 };
 use skep_store::{StoreError, Tx};
+use skep_work::Policy;
 use tonic::Status;
 
-const RETRY_DELAY_MIN: Duration = Duration::from_millis(500);
-
-/// A repaired plugin is noticed within this time.
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
+/// The delays after failed calls. A repaired plugin is noticed within the longest one.
+pub const BACKOFF: Policy = Policy::doubling(Duration::from_millis(500), Duration::from_secs(30));
 
 /// An error is stored in each task that waits.
 const ERROR_CHARS_MAX: usize = 500;
@@ -66,12 +65,6 @@ impl fmt::Debug for Plugins {
     }
 }
 
-/// The delay after this many failures in a row.
-pub fn retry_delay(failures: u32) -> Duration {
-    let factor = 2_u32.saturating_pow(failures.saturating_sub(1));
-    RETRY_DELAY_MIN.saturating_mul(factor).min(RETRY_DELAY_MAX)
-}
-
 /// A plugin's error as one line of bounded length.
 pub fn error_line(text: &str) -> String {
     let printable = |one: char| if one.is_control() { ' ' } else { one };
@@ -91,12 +84,6 @@ pub fn explain_wait(tx: &mut Tx, id: TaskId, text: &str) -> Result<(), StoreErro
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_retry_delay_never_overflows() {
-        let delays = [1, 2, 7, 33, 64, u32::MAX].map(|failures| retry_delay(failures).as_millis());
-        assert_eq!(delays, [500, 1000, 30_000, 30_000, 30_000, 30_000]);
-    }
 
     #[test]
     fn an_error_is_one_short_line() {

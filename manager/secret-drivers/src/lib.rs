@@ -17,12 +17,13 @@ use skep_objects::{
     plugins::{driver_secrets, secret_driver},
     task::{id, is_wanted, state},
 };
-use skep_plugins::{PluginKind, Plugins, explain_wait, retry_delay};
+use skep_plugins::{BACKOFF, PluginKind, Plugins, explain_wait};
 use skep_proto::{
     ids::{NodeId, TaskId},
     swarmkit::{Secret, Task, TaskState},
 };
 use skep_store::{Object as _, Store, Tables};
+use skep_work::backoff::Backoff;
 use tokio::{
     sync::{Notify, Semaphore},
     time::{sleep, timeout},
@@ -132,7 +133,7 @@ impl Fetcher<'_> {
         let current = || self.needed(id).into_iter().find(|secret| secret.id == secret_id);
         let driver = secret_driver(&*current()?)?.to_owned();
         let permits = self.permits(&driver);
-        let (mut failures, mut last_text) = (0_u32, String::new());
+        let (mut backoff, mut last_text) = (Backoff::new(BACKOFF), String::new());
         loop {
             let permit = permits.acquire().await;
             let secret = current()?;
@@ -144,7 +145,7 @@ impl Fetcher<'_> {
             };
             let name = secret.name().unwrap_or_default();
             let text = format!("waiting for secret {name}: plugin {driver}: {error}");
-            if failures == 0 {
+            if backoff.failures() == 0 {
                 tracing::warn!(task = %id, "{text}");
             }
             if text != last_text
@@ -152,8 +153,7 @@ impl Fetcher<'_> {
             {
                 last_text = text;
             }
-            failures = failures.saturating_add(1);
-            sleep(retry_delay(failures)).await;
+            sleep(backoff.failed()).await;
         }
     }
 

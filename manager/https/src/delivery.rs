@@ -15,13 +15,12 @@ use skep_objects::{
 use skep_proto::{skep::ProxyCommand, swarmkit::Node};
 use skep_resources::ReadError;
 use skep_store::{Kind, Selector, Tables};
+use skep_work::{Activity, Failure, Next, Policy, Worker, Workers};
 use tokio::{
     sync::watch,
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
-use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status};
-use tracing::warn;
 
 use crate::{
     Https, changes,
@@ -30,8 +29,8 @@ use crate::{
     traefik,
 };
 
-const RETRY_DELAY: Duration = Duration::from_millis(500);
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// Short, because a node that is back gets new routes only at the next retry.
+const BACKOFF: Policy = Policy::doubling(Duration::from_millis(500), Duration::from_secs(2));
 /// Enough for the largest file on a slow line.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The clock may be set while the loop waits for the next expiry.
@@ -59,10 +58,14 @@ struct ProxyNode {
 }
 
 pub async fn run(https: &Https) {
-    let (plans, mut senders) = (watch::Sender::<Arc<Plan>>::default(), BTreeMap::new());
+    let plans = watch::Sender::default();
     https.proxies.delivered.send_replace(BTreeMap::new());
+    tokio::join!(make_plans(https, &plans), deliver_plans(&https.proxies, plans.subscribe()));
+}
+
+async fn make_plans(https: &Https, plans: &watch::Sender<Arc<Plan>>) {
     loop {
-        if senders.is_empty() {
+        if plans.borrow().nodes.is_empty() {
             wait_for_proxy(https).await;
         }
         let (view, watcher) = https.store.watch(Selector::kinds(&[
@@ -75,24 +78,36 @@ pub async fn run(https: &Https) {
         let plan =
             Arc::new(skep_host::spawn_blocking(move || plan(&view, now)).await.unwrap_or_default());
         plans.send_replace(plan.clone());
-        senders.retain(|id, _| plan.nodes.contains_key(id));
         https.proxies.delivered.send_modify(|all| {
             all.retain(|id, _| plan.nodes.contains_key(id));
             for (id, node) in &plan.nodes {
                 all.entry(id.clone()).or_default().runs_proxy = !node.container_ids.is_empty();
             }
         });
-        for id in plan.nodes.keys() {
-            senders.entry(id.clone()).or_insert_with(|| {
-                AbortOnDropHandle::new(tokio::spawn(keep_current(
-                    https.proxies.clone(),
-                    id.clone(),
-                    plans.subscribe(),
-                )))
-            });
-        }
         changes::pause(began).await;
         let _ = timeout(plan.valid_for, changes::next(watcher, &plan.service_ids)).await;
+    }
+}
+
+async fn deliver_plans(proxies: &Arc<Proxies>, mut plans: watch::Receiver<Arc<Plan>>) {
+    let mut workers = Workers::new(Activity::ProxyUpdates, BACKOFF);
+    let mut challenges = proxies.challenges.subscribe();
+    loop {
+        tokio::select! {
+            Ok(()) = plans.changed() => {}
+            Ok(()) = challenges.changed() => {}
+            _ = workers.next_ended() => continue,
+        }
+        let plan = plans.borrow_and_update().clone();
+        workers.retain(|id| plan.nodes.contains_key(id));
+        for (id, node) in &plan.nodes {
+            workers.wake(id.clone(), |_| Delivery {
+                proxies: proxies.clone(),
+                plans: plans.clone(),
+                id: id.clone(),
+                hostname: node.hostname.clone(),
+            });
+        }
     }
 }
 
@@ -136,14 +151,25 @@ fn plan(tables: &Tables, now: i64) -> Plan {
     }
 }
 
-async fn keep_current(proxies: Arc<Proxies>, id: String, mut plans: watch::Receiver<Arc<Plan>>) {
-    let (mut open, mut quiet_since) = (proxies.challenges.subscribe(), Instant::now());
-    loop {
-        let (plan, challenges) =
-            (plans.borrow_and_update().clone(), open.borrow_and_update().clone());
-        let Some(node) = plan.nodes.get(&id) else { return };
-        let sent =
-            timeout(CALL_TIMEOUT, send(&proxies, &id, &plan, node, challenges.clone())).await;
+/// Keeps the file and the challenges of one daemon current.
+struct Delivery {
+    proxies: Arc<Proxies>,
+    plans: watch::Receiver<Arc<Plan>>,
+    id: String,
+    hostname: String,
+}
+
+impl Worker for Delivery {
+    fn subject(&self) -> String {
+        self.hostname.clone()
+    }
+
+    async fn pass(&mut self) -> Result<Next, Failure> {
+        let Delivery { proxies, plans, id, .. } = &*self;
+        let plan = plans.borrow().clone();
+        let Some(node) = plan.nodes.get(id) else { return Ok(Next::Gone) };
+        let challenges = proxies.challenges.borrow().clone();
+        let sent = timeout(CALL_TIMEOUT, send(proxies, id, &plan, node, challenges.clone())).await;
         let error = sent.unwrap_or_else(|_| Err(Status::unavailable("timeout"))).err();
         let problem = error.map(|status| {
             format!(
@@ -152,29 +178,16 @@ async fn keep_current(proxies: Arc<Proxies>, id: String, mut plans: watch::Recei
                 status.message()
             )
         });
-        if problem.is_none() {
-            quiet_since = Instant::now();
-        } else if quiet_since.elapsed() >= LOG_INTERVAL {
-            warn!(
-                failing = "updates of proxies",
-                subject = node.hostname,
-                "{}",
-                problem.as_deref().unwrap_or_default()
-            );
-            quiet_since = Instant::now();
-        }
-        let delay = if problem.is_some() { RETRY_DELAY } else { proxies.repeat_interval };
         let runs_proxy = !node.container_ids.is_empty();
         let challenges =
             if runs_proxy && problem.is_none() { challenges } else { Challenges::new() };
-        let outcome = Delivered { runs_proxy, challenges, problem };
+        let outcome = Delivered { runs_proxy, challenges, problem: problem.clone() };
         proxies.delivered.send_if_modified(|all| {
-            all.get_mut(&id).is_some_and(|last| std::mem::replace(last, outcome) != *last)
+            all.get_mut(id).is_some_and(|last| std::mem::replace(last, outcome) != *last)
         });
-        tokio::select! {
-            Ok(()) = plans.changed() => {}
-            Ok(()) = open.changed() => {}
-            () = sleep(delay) => {}
+        match problem {
+            Some(problem) => Err(Failure::new("cannot update a proxy", problem)),
+            None => Ok(Next::At(Instant::now() + proxies.repeat_interval)),
         }
     }
 }

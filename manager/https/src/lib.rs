@@ -3,8 +3,8 @@
 //!
 //! Pure code: `sites` finds the names and proxies, `schedule` decides what is due, `routes` and
 //! `traefik` make the file, [`listing`] explains each name, and [`requests`] has the operator's
-//! transactions. The leader runs two loops: `renewals` with its `order`s, and `delivery`. Only
-//! `acme` reaches outside the swarm.
+//! transactions. The leader runs two loops: `renewals` with its `job`s and `order`s, and
+//! `delivery`. Only `acme` reaches outside the swarm.
 
 #![forbid(unsafe_code)]
 
@@ -14,6 +14,7 @@ mod authority;
 mod changes;
 mod delivery;
 mod error;
+mod job;
 pub mod listing;
 mod obstacles;
 mod order;

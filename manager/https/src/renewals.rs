@@ -1,49 +1,39 @@
-//! The leader's loop that starts the work that is due for each name.
+//! The leader's loop that starts the job that is due for each name.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 
-use skep_proto::skep::{AcmeAccount, CertificateSource as Source, SiteCertificate};
+use skep_proto::skep::{AcmeAccount, SiteCertificate};
 use skep_resources::https as stored;
 use skep_store::{Kind, Selector, Tables};
+use skep_work::{Activity, Failure, Next, Policy, Worker, Workers};
 use tokio::{
-    task::{JoinError, JoinSet},
+    sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, sleep},
 };
-use tracing::warn;
 
 use crate::{
     Https, changes,
-    error::Result,
-    order,
-    requests::{RECORDS_MAX, modify},
-    schedule::{self, CHECK_DELAY, MINUTE},
+    job::{self, Job},
+    schedule::MINUTE,
     sites::Sites,
 };
 
 /// Jobs of one kind at a time. Checks that wait for a timeout then delay no order.
 const JOBS_MAX: usize = 32;
-/// Seconds for which a check counts before an order.
-const CHECK_LIFETIME: i64 = MINUTE;
-const WRITE_RETRY_DELAY: Duration = Duration::from_secs(5);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Job {
-    Order,
-    Create,
-    Check,
-    AskWindow,
-    Remove,
-}
+/// For results that cannot be stored. The delay after a failed order is in its record.
+const BACKOFF: Policy = Policy::doubling(Duration::from_secs(5), Duration::from_secs(60));
 
 struct Renewals<'h> {
     https: &'h Https,
     /// The challenge that checks ask for. Another swarm has another one.
     token: String,
-    running: BTreeMap<String, Job>,
-    jobs: JoinSet<String>,
+    /// By name.
+    workers: Workers<String, JobWorker>,
+    permits: BTreeMap<Job, Arc<Semaphore>>,
     checked_at: BTreeMap<String, i64>,
 }
 
@@ -55,8 +45,8 @@ pub async fn run(https: &Https) {
     let mut renewals = Renewals {
         https,
         token,
-        running: BTreeMap::new(),
-        jobs: JoinSet::new(),
+        workers: Workers::new(Activity::HttpsCertificates, BACKOFF),
+        permits: BTreeMap::new(),
         checked_at: BTreeMap::new(),
     };
     let (mut delivered, no_services) = (https.proxies.delivered.subscribe(), BTreeSet::new());
@@ -73,10 +63,10 @@ pub async fn run(https: &Https) {
             () = changes::next(watcher, &no_services) => {}
             () = sleep(Duration::from_secs(seconds.unsigned_abs())), if next.is_some() => {}
             _ = delivered.changed(), if !has_proxy => {}
-            Some(ended) = renewals.jobs.join_next() => renewals.end(ended),
+            (_, worker) = renewals.workers.next_ended() => renewals.end(worker),
         }
-        while let Some(ended) = renewals.jobs.try_join_next() {
-            renewals.end(ended);
+        while let Some((_, worker)) = renewals.workers.try_next_ended() {
+            renewals.end(worker);
         }
     }
 }
@@ -86,141 +76,96 @@ impl Renewals<'_> {
     fn start_due(&mut self, tables: &Tables, account: &AcmeAccount) -> Option<i64> {
         let (sites, now) = (Sites::of(tables), self.https.now());
         self.checked_at.retain(|name, _| sites.records.contains_key(name));
-        let new = sites.owners.keys().filter(|name| {
-            !sites.records.contains_key(*name) && sites.wildcard(name, now).is_none()
-        });
-        let mut all = Vec::from_iter(
-            new.take(RECORDS_MAX.saturating_sub(sites.records.len()))
-                .map(|name| (false, 0, Job::Create, name)),
-        );
+        let new = job::new_names(&sites, now).into_iter();
+        let mut all = Vec::from_iter(new.map(|name| (false, 0, Job::Create, name)));
         for (name, record) in &sites.records {
-            let is_failing = record.failures > 0 || !record.check_problem.is_empty();
-            all.extend(
-                self.next_job(&sites, record, now).map(|(at, job)| (is_failing, at, job, name)),
-            );
+            let next = job::next(&sites, record, self.checked_at(name), now);
+            all.extend(next.map(|(at, job)| (job::is_failing(record), at, job, name)));
         }
         // Names that fail come last.
         all.sort_unstable();
-        let mut counts = BTreeMap::<Job, usize>::new();
-        self.running.values().for_each(|job| *counts.entry(*job).or_default() += 1);
         for &(_, at, job, name) in &all {
-            let count = counts.entry(job).or_default();
-            if at <= now && *count < JOBS_MAX && !self.running.contains_key(name) {
-                *count += 1;
-                let new = || SiteCertificate {
-                    name: name.clone(),
-                    created_at: now,
-                    ..Default::default()
-                };
-                self.start(
-                    job,
-                    account.clone(),
-                    sites.records.get(name).cloned().unwrap_or_else(new),
-                );
+            if at > now || self.workers.contains(name) {
+                continue;
             }
+            let permits =
+                self.permits.entry(job).or_insert_with(|| Semaphore::new(JOBS_MAX).into());
+            let Ok(permit) = permits.clone().try_acquire_owned() else { continue };
+            let new =
+                || SiteCertificate { name: name.clone(), created_at: now, ..Default::default() };
+            let worker = JobWorker {
+                https: self.https.clone(),
+                token: self.token.clone(),
+                job,
+                account: account.clone(),
+                record: sites.records.get(name).cloned().unwrap_or_else(new),
+                checked_at: self.checked_at(name),
+                has_failed: false,
+                _permit: permit,
+            };
+            self.workers.wake(name.clone(), |_| worker);
         }
         all.iter().map(|(_, at, ..)| *at).filter(|at| *at > now).min()
     }
 
-    fn next_job(
-        &self,
-        sites: &Sites<'_>,
-        record: &SiteCertificate,
-        now: i64,
-    ) -> Option<(i64, Job)> {
-        if !sites.is_ordered(record, now) {
-            return (record.source() != Source::Uploaded)
-                .then(|| (schedule::removal_at(record), Job::Remove));
-        }
-        let checked_at = self.checked_at.get(&record.name).copied().unwrap_or(0);
-        let order_at = schedule::order_at(record);
-        // A check comes before each order, to explain it if it fails.
-        let is_checked = !record.order_key.is_empty()
-            || checked_at + CHECK_LIFETIME > order_at.max(record.created_at);
-        let order = (order_at, if is_checked { Job::Order } else { Job::Check });
-        if order_at <= now {
-            return Some(order);
-        }
-
-        let is_failing = record.failures > 0 || !record.check_problem.is_empty();
-        let check = is_failing.then_some((checked_at + check_interval(record, now), Job::Check));
-        let window =
-            crate::sites::is_valid(record, now).then_some((record.window_check_at, Job::AskWindow));
-        [Some(order), check, window].into_iter().flatten().min()
+    fn checked_at(&self, name: &str) -> i64 {
+        self.checked_at.get(name).copied().unwrap_or(0)
     }
 
-    fn start(&mut self, job: Job, account: AcmeAccount, record: SiteCertificate) {
-        let (https, token) = (self.https.clone(), self.token.clone());
-        self.running.insert(record.name.clone(), job);
-        self.jobs.spawn(async move {
-            if let Err(error) = run_job(&https, job, &account, &record, &token).await {
-                let subject = &record.name;
-                warn!(failing = "certificates", subject, %error, "cannot store a certificate");
-                sleep(WRITE_RETRY_DELAY).await;
-            }
-            record.name
-        });
-    }
-
-    /// The panic of a job is one of the loop: otherwise its name would never be renewed again.
-    fn end(&mut self, ended: std::result::Result<String, JoinError>) {
-        let name = match ended.map_err(JoinError::try_into_panic) {
-            Ok(name) => name,
-            Err(Ok(panic)) => std::panic::resume_unwind(panic),
-            Err(Err(_)) => return,
-        };
-        if self.running.remove(&name) == Some(Job::Check) {
-            self.checked_at.insert(name, self.https.now());
-        }
+    fn end(&mut self, worker: JobWorker) {
+        self.checked_at.insert(worker.record.name, worker.checked_at);
     }
 }
 
-/// The seconds between the checks of a failing name. They grow as it gets less likely that
-/// somebody is waiting.
-fn check_interval(record: &SiteCertificate, now: i64) -> i64 {
-    match record.failures {
-        _ if now < record.created_at + CHECK_DELAY => 2,
-        0..=3 => MINUTE,
-        _ => 10 * MINUTE,
-    }
-}
-
-async fn run_job(
-    https: &Https,
+/// Does one job for a name, and ends.
+struct JobWorker {
+    https: Https,
+    token: String,
     job: Job,
-    account: &AcmeAccount,
-    record: &SiteCertificate,
-    token: &str,
-) -> Result<()> {
-    let name = &record.name;
-    match job {
-        Job::Order => order::run(https, account, record.clone()).await,
-        Job::Check => {
-            let problem = https.authority.check(name, token).await.unwrap_or_default();
-            if problem == record.check_problem {
-                return Ok(());
+    account: AcmeAccount,
+    record: SiteCertificate,
+    checked_at: i64,
+    has_failed: bool,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Worker for JobWorker {
+    fn subject(&self) -> String {
+        self.record.name.clone()
+    }
+
+    async fn pass(&mut self) -> Result<Next, Failure> {
+        if self.has_failed && self.reload().is_none() {
+            return Ok(Next::Gone);
+        }
+        let done = job::run(&self.https, self.job, &self.account, &self.record, &self.token).await;
+        self.has_failed = done.is_err();
+        done.map_err(|error| Failure::new("cannot store a certificate", error))?;
+        if self.job == Job::Check {
+            self.checked_at = self.https.now();
+        }
+        Ok(Next::Gone)
+    }
+}
+
+impl JobWorker {
+    /// Reads the account and the record again, and returns `None` unless the job is still due. An
+    /// order from an old record could exceed the CA's limits.
+    fn reload(&mut self) -> Option<()> {
+        let (view, now) = (self.https.store.view(), self.https.now());
+        self.account = stored::account(&view).ok()??;
+        let sites = Sites::of(&view);
+        let is_due = match sites.records.get(&self.record.name) {
+            Some(record) => {
+                self.record = record.clone();
+                let (at, job) = job::next(&sites, record, self.checked_at, now)?;
+                job == self.job && at <= now
             }
-            modify(&https.store, record, |own| schedule::note_check(own, problem)).await.map(drop)
-        }
-        Job::AskWindow => {
-            let chain = record.issued.as_ref().map_or("", |issued| &issued.chain);
-            let window = https.authority.window(account, chain).await.ok();
-            modify(&https.store, record, |own| schedule::note_window(own, window, https.now()))
-                .await
-                .map(drop)
-        }
-        Job::Create | Job::Remove => {
-            let written = https.store.update(|tx| -> Result<()> {
-                match stored::certificate(tx, name)? {
-                    None if job == Job::Create => skep_resources::save(tx, record)?,
-                    Some(own) if job == Job::Remove && own == *record => {
-                        skep_resources::delete::<SiteCertificate>(tx, &[name])?
-                    }
-                    _ => {}
-                }
-                Ok(())
-            });
-            Ok(written.await?)
-        }
+            None => {
+                self.job == Job::Create && job::new_names(&sites, now).contains(&&self.record.name)
+            }
+        };
+        let has_proxy = self.https.proxies.any_has(&self.token);
+        (is_due && has_proxy).then_some(())
     }
 }

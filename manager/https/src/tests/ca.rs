@@ -42,6 +42,7 @@ pub struct State {
     /// Whether the names that begin with `bad` have got their DNS records.
     pub is_repaired: bool,
     pub is_behind_nat: bool,
+    pub are_daemons_away: bool,
     pub limited_until: i64,
     pub refusals: usize,
     /// Renewal windows by chain.
@@ -164,6 +165,9 @@ impl Nodes for Outside {
             sleep(10 * LATENCY).await;
         }
         let mut state = self.state.lock();
+        if state.are_daemons_away {
+            return Err(Status::unavailable("no link"));
+        }
         let (last, stored) = state.daemons.entry(id.into()).or_default();
         if !file.is_empty() {
             *stored = file;

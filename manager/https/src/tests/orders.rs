@@ -1,5 +1,7 @@
 use std::time::Duration;
 
+use skep_work::{Activity, failures};
+
 use super::world::{START, World, pass};
 use crate::{
     authority::Step,
@@ -112,4 +114,20 @@ async fn a_certificate_outlasts_its_service_until_it_expires() {
     }
     pass(9 * DAY).await;
     assert_eq!((world.orders("a.org").len(), world.served_chains().await.len()), (1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_write_is_recorded_until_the_first_success_and_causes_no_second_order() {
+    failures::record_in_thread();
+    let mut world = World::new().await;
+    world.deploy("web", &["skep.https=a.org"]).await;
+    world.refuse_writes(true);
+    pass(10 * MINUTE).await;
+    let failing = failures::current().remove(0);
+    assert_eq!((failing.activity, &*failing.subject), (Activity::HttpsCertificates, "a.org"));
+    world.refuse_writes(false);
+    pass(MINUTE + 1).await;
+    assert_eq!(failures::current(), []);
+    pass(MINUTE).await;
+    assert_eq!((world.orders("a.org").len(), world.served_chains().await.len()), (1, 1));
 }

@@ -2,6 +2,7 @@ use skep_proto::{
     leaving::LEAVING_LABEL,
     swarmkit::{ContainerSpec, Service, Task, TaskState},
 };
+use skep_work::{Activity, failures};
 
 use super::world::{World, pass, spec};
 use crate::sites::container;
@@ -94,4 +95,19 @@ async fn a_forgotten_rule_or_option_is_named() {
     };
     world.store.update(|tx| tx.modify::<Service>(&"proxy".parse().unwrap(), forget)).await.unwrap();
     world.assert_says("a.org", "give it --providers.file.directory");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_delivery_is_recorded_after_a_while_and_until_its_first_success() {
+    failures::record_in_thread();
+    let world = World::new().await;
+    world.outside.state.lock().are_daemons_away = true;
+    pass(10).await;
+    assert_eq!(failures::current(), [], "nodes need time to find a new leader");
+    pass(10).await;
+    assert_eq!(failures::current().remove(0).activity, Activity::ProxyUpdates);
+    world.outside.state.lock().are_daemons_away = false;
+    pass(3).await;
+    assert_eq!(failures::current(), []);
+    assert!(world.outside.state.lock().daemons.contains_key("edge"));
 }

@@ -30,7 +30,7 @@ pub struct World {
     pub store: Store,
     pub outside: Arc<Outside>,
     leader: Option<AbortOnDropHandle<()>>,
-    _solo: Solo,
+    solo: Option<Solo>,
 }
 
 pub async fn pass(seconds: i64) {
@@ -65,7 +65,7 @@ impl World {
         let now = move || UNIX_EPOCH + Duration::from_secs(START.unsigned_abs()) + began.elapsed();
         let store = Store::new(Arc::new(now), StdRng::seed_from_u64(1));
         let outside = Arc::new(Outside { clock: Clock::from_fn(now), state: Default::default() });
-        let mut world = World { _solo: lead_alone(&store), store, outside, leader: None };
+        let mut world = World { solo: Some(lead_alone(&store)), store, outside, leader: None };
         for id in ["edge", "slow", "inner"] {
             world
                 .store
@@ -100,6 +100,11 @@ impl World {
             authority: outside.clone(),
         };
         self.leader = Some(AbortOnDropHandle::new(tokio::spawn(https.run())));
+    }
+
+    pub fn refuse_writes(&mut self, refuses: bool) {
+        self.solo.take();
+        self.solo = (!refuses).then(|| lead_alone(&self.store));
     }
 
     async fn create(&self, id: &str, spec: ServiceSpec) {

@@ -1,7 +1,7 @@
 //! Jobs with the label `skep.stop-volume-users`. The scheduler holds their tasks until an operation
 //! has locked the volumes for them.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use skep_objects::{
     containers::tasks_of,
@@ -23,8 +23,9 @@ use skep_proto::{
 use skep_resources::volumes::{active_operation, is_pinned_on};
 use skep_scheduler::data::{self, DataWait};
 use skep_store::{Store, Tables, Tx};
+use skep_work::{Failure, Next, Worker};
 use tokio::time::{sleep, timeout};
-use tracing::{debug, warn};
+use tracing::debug;
 
 use super::{
     runner::{IDLE_INTERVAL, Runner},
@@ -35,31 +36,41 @@ use crate::{error::Result, plan, users::nodes_in_use};
 /// How long a job that has used up its time may take to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Creates an operation for each job that waits for one. Also has the scheduler look again at jobs
-/// whose volumes were not found before.
-pub async fn create_operations(store: &Store) {
-    let waiting: Vec<TaskId> = {
-        let view = store.view();
-        let has_label = |service: &Service| {
-            [labels::STOP_VOLUME_USERS, labels::BACKUP]
-                .iter()
-                .any(|label| labels::has(service, label))
-        };
-        let tasks = view
-            .all::<Service>()
-            .filter(|service| has_label(service))
-            .flat_map(|job| tasks_of(&view, job));
-        tasks.filter(|task| is_alive(task) && data::is_waiting(task)).filter_map(id).collect()
+/// The tasks of such jobs that the scheduler holds.
+pub fn waiting_tasks(tables: &Tables) -> BTreeSet<TaskId> {
+    let has_label = |service: &Service| {
+        [labels::STOP_VOLUME_USERS, labels::BACKUP].iter().any(|label| labels::has(service, label))
     };
-    for id in waiting {
-        if let Err(error) = store.update(|tx| create_operation(tx, id)).await {
-            warn!(failing = "volume operations", task = %id, %error, "cannot lock the volumes of a job; retrying");
-        }
+    let jobs = tables.all::<Service>().filter(|service| has_label(service));
+    let tasks = jobs.flat_map(|job| tasks_of(tables, job));
+    tasks.filter(|task| is_alive(task) && data::is_waiting(task)).filter_map(id).collect()
+}
+
+/// Creates the operation that a job's task waits for. Also has the scheduler look again at a task
+/// whose volumes were not found before.
+pub struct WaitingTask {
+    pub store: Store,
+    pub id: TaskId,
+}
+
+impl Worker for WaitingTask {
+    fn subject(&self) -> String {
+        format!("task {}", self.id)
+    }
+
+    async fn pass(&mut self) -> std::result::Result<Next, Failure> {
+        let created = self.store.update(|tx| create_operation(tx, self.id)).await;
+        created
+            .map_err(|error| Failure::new("cannot lock the volumes of a job; retrying", error))?;
+        Ok(Next::OnChange)
     }
 }
 
 fn create_operation(tx: &mut Tx, id: TaskId) -> Result<()> {
-    let Some(task) = tx.get::<Task>(&id).filter(|task| is_alive(task)) else { return Ok(()) };
+    let Some(task) = tx.get::<Task>(&id).filter(|task| is_alive(task) && data::is_waiting(task))
+    else {
+        return Ok(());
+    };
     let Some(job) = tx.get_text::<Service>(&task.service_id) else { return Ok(()) };
     let Ok(Some(node)) = data::node_for(tx, job, task) else { return Ok(()) };
     let names: Vec<String> = of_task(task).into_iter().map(|volume| volume.name).collect();

@@ -4,16 +4,19 @@
 //! unlocks. The orchestrator replaces the stopped tasks at once, and the scheduler holds the new
 //! ones while the lock exists. So no spec changes, and every end of an operation starts them again.
 //!
-//! `runner` has the order of the steps and the retries, `transitions` the writes, `copy` and `job`
-//! the work, and `start` decides whether the tasks are back.
+//! `worker` decides whether to try again, `runner` has the order of the steps, `transitions` the
+//! writes, `copy` and `job` the work, and `start` decides whether the tasks are back.
 
 mod copy;
 mod job;
 mod runner;
 mod start;
+#[cfg(test)]
+mod tests;
 mod transitions;
+mod worker;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use rand::{SeedableRng as _, rngs::StdRng};
 use skep_objects::volumes::mounts_any;
@@ -26,9 +29,10 @@ use skep_proto::{
 };
 use skep_resources::{save, select, volumes::operations};
 use skep_store::{By, Selector, Tables, Tx};
-use tokio::{task::JoinSet, time::timeout};
+use skep_work::{Activity, Policy, Workers};
+use tokio::time::timeout;
 
-use self::runner::Runner;
+use self::{job::WaitingTask, runner::Runner, worker::OperationWorker};
 use crate::{
     Volumes,
     error::{Result, refuse},
@@ -36,28 +40,33 @@ use crate::{
 
 /// The interval at which jobs are checked for tasks that wait for a lock.
 const JOB_INTERVAL: Duration = Duration::from_secs(1);
+/// Short, because services may be stopped meanwhile.
+const BACKOFF: Policy = Policy::doubling(Duration::from_millis(500), Duration::from_secs(2));
 
 pub async fn run_all(volumes: &Volumes, mut rng: StdRng) {
-    let (mut started, mut runners) = (BTreeSet::new(), JoinSet::new());
+    let mut workers = Workers::new(Activity::VolumeOperations, BACKOFF);
+    let mut job_tasks = Workers::new(Activity::VolumeOperations, BACKOFF);
     loop {
-        let (_, mut changes) =
+        let (view, mut changes) =
             volumes.store.watch(Selector::any([select::<VolumeOperation>(&[""; 0])]));
-        job::create_operations(&volumes.store).await;
-        while let Some(ended) = runners.try_join_next() {
-            // A panic ends the leadership, as that of any other loop does.
-            match ended {
-                Ok(number) => started.remove(&number),
-                Err(_) => return,
-            };
+        let waiting = job::waiting_tasks(&view);
+        job_tasks.retain(|id| waiting.contains(id));
+        for id in waiting {
+            job_tasks.wake(id, |_| WaitingTask { store: volumes.store.clone(), id });
         }
-        for operation in operations(&volumes.store.view()) {
-            if !operation.has_ended() && started.insert(operation.number) {
-                runners.spawn(
-                    Runner::new(volumes.clone(), operation, StdRng::from_rng(&mut rng)).run(),
-                );
-            }
+        // A worker ends by itself: after the end of its operation, it still has to clean up.
+        for operation in operations(&view).into_iter().filter(|operation| !operation.has_ended()) {
+            workers.wake(operation.number, |_| {
+                let rng = StdRng::from_rng(&mut rng);
+                OperationWorker::new(Runner::new(volumes.clone(), operation, rng))
+            });
         }
-        let _ = timeout(JOB_INTERVAL, changes.next()).await;
+        drop(view);
+        tokio::select! {
+            _ = timeout(JOB_INTERVAL, changes.next()) => {}
+            _ = workers.next_ended() => {}
+            _ = job_tasks.next_ended() => {}
+        }
     }
 }
 

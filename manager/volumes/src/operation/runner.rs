@@ -19,7 +19,7 @@ use skep_proto::{
 use skep_resources::{Typed as _, get, save};
 use skep_store::{Store, Tables, Tx};
 use tokio::time::{Instant, sleep, timeout};
-use tracing::{info, warn};
+use tracing::info;
 
 use super::{job, tasks_on, transitions};
 use crate::{
@@ -29,14 +29,10 @@ use crate::{
 
 /// The interval between looks at the store while tasks stop or start.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The interval at all other times, and between attempts.
+/// The interval at all other times.
 pub const IDLE_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a node may be away before the operation fails. That is enough for a reboot.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long an operation waits for an update or a job on its volumes.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30 * 60);
-/// How often one leader begins the copy.
-const COPIES_MAX: u32 = 3;
 const MAX_DOWNTIME_DEFAULT: Duration = Duration::from_secs(15 * 60);
 
 pub struct Runner {
@@ -53,43 +49,17 @@ impl Runner {
         Runner { volumes, operation, rng, copies: 0 }
     }
 
-    /// Returns the number of the operation. If its end could not be written, it is run again.
-    pub async fn run(mut self) -> u64 {
+    /// Does all steps except the end, unless the operation is cancelled.
+    pub async fn attempt(&mut self) -> Result<()> {
         let cancelled = cancelled(self.volumes.store.clone(), self.operation.key());
-        let result = tokio::select! {
+        tokio::select! {
             biased;
             () = cancelled => Err(VolumeError::Cancelled),
-            result = self.attempts() => result,
-        };
-        if let Err(error) = self.end(result).await {
-            warn!(failing = "volume operations", %error, "cannot end an operation; retrying");
-            sleep(IDLE_INTERVAL).await;
-        }
-        self.operation.number
-    }
-
-    async fn attempts(&mut self) -> Result<()> {
-        let mut failing_since = None;
-        loop {
-            let copies = self.copies;
-            let why = match self.attempt().await {
-                Err(VolumeError::Interrupted(why)) => why,
-                result => return result,
-            };
-            failing_since.take_if(|_| self.copies > copies);
-            if self.copies >= COPIES_MAX
-                || failing_since.get_or_insert_with(Instant::now).elapsed() >= RETRY_TIMEOUT
-            {
-                return refuse(why);
-            }
-            // The next attempt fails too if the store refuses these writes.
-            let _ = self.reset().await;
-            let _ = self.show(&format!("retrying: {why}")).await;
-            sleep(IDLE_INTERVAL).await;
+            result = self.steps() => result,
         }
     }
 
-    async fn attempt(&mut self) -> Result<()> {
+    async fn steps(&mut self) -> Result<()> {
         self.reset().await?;
         let is_resumed = self.operation.phase() == Phase::Starting;
         if !is_resumed {
@@ -104,7 +74,7 @@ impl Runner {
     }
 
     /// An interrupted copy begins again, and the tasks run meanwhile.
-    async fn reset(&mut self) -> Result<()> {
+    pub async fn reset(&mut self) -> Result<()> {
         self.write(|tx, operation| match (operation.kind(), operation.phase()) {
             (Kind::Move | Kind::Snapshot, Phase::Copying | Phase::Stopping | Phase::Stopped) => {
                 transitions::unlock(tx, operation, Phase::Preparing)
@@ -114,7 +84,8 @@ impl Runner {
         .await
     }
 
-    async fn end(&mut self, result: Result<()>) -> Result<()> {
+    /// Stores the result, and lets the tasks start.
+    pub async fn end(&mut self, result: Result<()>) -> Result<()> {
         if result.is_err() && self.operation.kind() == Kind::Job {
             self.stop_job().await?;
         }

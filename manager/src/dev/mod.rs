@@ -66,6 +66,27 @@ struct Member {
     control: PathBuf,
 }
 
+/// All daemons that were started.
+#[derive(Default)]
+struct Daemons {
+    all: Vec<Daemon>,
+    tasks: JoinSet<()>,
+    stop: CancellationToken,
+}
+
+impl Daemons {
+    /// Ends all sessions before any manager stops, so that no node reports the loss of another.
+    async fn stop(mut self) {
+        for daemon in &self.all {
+            if let State::Active(node) = daemon.state() {
+                node.prepare_swarm_stop().await;
+            }
+        }
+        self.stop.cancel();
+        while self.tasks.join_next().await.is_some() {}
+    }
+}
+
 struct Swarm {
     managers: Vec<Daemon>,
     /// The engines of the managers, and the other workers.
@@ -75,11 +96,11 @@ struct Swarm {
 /// Runs the cluster until `shutdown`, and prints the next steps once it is up.
 pub async fn run(options: &DevOptions, shutdown: CancellationToken) -> anyhow::Result<()> {
     let folder = Folder::create()?;
-    let mut tasks = JoinSet::new();
+    let mut daemons = Daemons::default();
     // Dropping it stops the workers.
     let mut swarm = None;
     let result = tokio::select! {
-        result = form(options, &folder.0, &mut tasks, &shutdown) => {
+        result = form(options, &folder.0, &mut daemons) => {
             result.map(|formed| swarm = Some(formed))
         }
         () = shutdown.cancelled() => Ok(()),
@@ -92,18 +113,12 @@ pub async fn run(options: &DevOptions, shutdown: CancellationToken) -> anyhow::R
         println!("stopping");
     }
     drop(swarm);
-    shutdown.cancel();
-    while tasks.join_next().await.is_some() {}
+    daemons.stop().await;
     result
 }
 
-async fn form(
-    options: &DevOptions,
-    folder: &Path,
-    tasks: &mut JoinSet<()>,
-    shutdown: &CancellationToken,
-) -> anyhow::Result<Swarm> {
-    let first = member(folder, "manager-1", tasks, shutdown).await?;
+async fn form(options: &DevOptions, folder: &Path, daemons: &mut Daemons) -> anyhow::Result<Swarm> {
+    let first = member(folder, "manager-1", daemons).await?;
     let init = InitOptions { cluster: NewClusterOptions::default(), ..Default::default() };
     let node = first.daemon.init(init).await?;
     let keys = node.keys().await?;
@@ -111,8 +126,7 @@ async fn form(
     let mut members = vec![first];
     for number in 2..=options.managers {
         let name = format!("manager-{number}");
-        members
-            .push(joined(folder, &name, &addr, &keys.manager_join_token, tasks, shutdown).await?);
+        members.push(joined(folder, &name, &addr, &keys.manager_join_token, daemons).await?);
     }
     let token: JoinToken = keys.worker_join_token.parse()?;
     let fleet = || FleetOptions::new(vec![addr.clone()], token.clone());
@@ -144,10 +158,9 @@ async fn joined(
     name: &str,
     addr: &str,
     token: &str,
-    tasks: &mut JoinSet<()>,
-    shutdown: &CancellationToken,
+    daemons: &mut Daemons,
 ) -> anyhow::Result<Member> {
-    let member = member(folder, name, tasks, shutdown).await?;
+    let member = member(folder, name, daemons).await?;
     let join = JoinOptions {
         remotes: vec![addr.to_owned()],
         token: token.to_owned(),
@@ -158,12 +171,7 @@ async fn joined(
 }
 
 /// Starts a daemon that is part of nothing yet.
-async fn member(
-    folder: &Path,
-    name: &str,
-    tasks: &mut JoinSet<()>,
-    shutdown: &CancellationToken,
-) -> anyhow::Result<Member> {
+async fn member(folder: &Path, name: &str, daemons: &mut Daemons) -> anyhow::Result<Member> {
     let dir = folder.join(name);
     let config = Config {
         state_dir: dir.join("state"),
@@ -181,12 +189,14 @@ async fn member(
     };
     fs::create_dir_all(&dir)?;
     let control = config.control.clone();
-    let (daemon, actor) = Daemon::start(config, Clock::system(), shutdown.clone())?;
+    let Daemons { all, tasks, stop } = daemons;
+    let (daemon, actor) = Daemon::start(config, Clock::system(), stop.clone())?;
+    all.push(daemon.clone());
     tasks.spawn(actor);
     let socket = control_socket::bind(&control)?;
-    tasks.spawn(control_socket::serve(socket, daemon.clone(), shutdown.clone()));
+    tasks.spawn(control_socket::serve(socket, daemon.clone(), stop.clone()));
     let docker = docker_api::bind(&DockerOptions::default(), &control).await?;
-    tasks.spawn(docker_api::run(docker, daemon.clone(), shutdown.clone()));
+    tasks.spawn(docker_api::run(docker, daemon.clone(), stop.clone()));
     let mut state = daemon.watch_state();
     let inactive = state.wait_for(|state| matches!(state, State::Inactive { .. }));
     tokio::time::timeout(START_TIMEOUT, inactive).await??;
@@ -196,8 +206,8 @@ async fn member(
 /// How `skep` is called here: by its name where a shell finds it, else by its path beside this
 /// program.
 fn command_line() -> String {
-    let own = std::env::current_exe().unwrap_or_default();
-    called(&own.with_file_name("skep"), &std::env::var_os("PATH").unwrap_or_default())
+    let program = std::env::current_exe().unwrap_or_default();
+    called(&program.with_file_name("skep"), &std::env::var_os("PATH").unwrap_or_default())
 }
 
 fn called(beside: &Path, search: &OsStr) -> String {

@@ -134,6 +134,8 @@ pub struct Manager {
     diagnosis: DiagnosisService,
     access: Arc<Access>,
     user_port: Arc<UserPort>,
+    /// Cancelled if no other manager will be left to lead when this one stops.
+    handover: CancellationToken,
 }
 
 /// The task behind a [`Manager`].
@@ -165,6 +167,11 @@ impl Drop for ManagerTask {
 }
 
 impl Manager {
+    /// Lets it stop without handing its leadership over.
+    pub(super) fn skip_handover(&self) {
+        self.handover.cancel();
+    }
+
     /// Brings a manager up: listens, gets into the raft group, and serves. Returns when the raft
     /// node runs; see [`ready`](Self::ready) for when the cluster's objects are here.
     pub async fn start(

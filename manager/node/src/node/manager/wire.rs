@@ -224,6 +224,7 @@ impl Frontend {
             diagnosis: diagnosis.clone(),
             access: access.clone(),
             user_port: self.user_port,
+            handover: Default::default(),
         });
         let settings = SettingsSync {
             raft,
@@ -244,7 +245,8 @@ impl Frontend {
         let watchdog = Watchdog::default();
         let watching = watchdog.clone().watch(context.manager.group.clone());
         self.raft_runtime.spawn(stop.clone().run_until_cancelled_owned(watching));
-        let running = run(settings, context, leadership, watchdog, stop.clone());
+        let running =
+            run(settings, context, leadership, watchdog, stop.clone(), manager.handover.clone());
         let (listening, listener) = (self.listening, self.listener);
         let task = tokio::spawn(async move {
             let exit = running.await;

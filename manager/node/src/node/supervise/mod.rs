@@ -78,6 +78,7 @@ pub async fn start(
         local: local_tx,
         manager_error: manager_error_tx,
         leaving: CancellationToken::new(),
+        agent_stop: CancellationToken::new(),
     };
     let first = match first {
         Some(FirstManager { start, remote }) => {
@@ -125,6 +126,7 @@ pub async fn start(
         remotes: Arc::clone(remotes),
         manager,
         agent: agent.watch(),
+        agent_stop: supervisor.agent_stop.clone(),
         leaving: supervisor.leaving.clone(),
         manager_error,
         advertise: advertise.clone(),
@@ -143,6 +145,7 @@ struct Supervisor {
     manager_error: watch::Sender<Option<String>>,
     /// Cancelled when the node begins to leave the swarm.
     leaving: CancellationToken,
+    agent_stop: CancellationToken,
 }
 
 impl Supervisor {
@@ -162,9 +165,8 @@ impl Supervisor {
             renewals.clone(),
         ));
         let session = agent.watch();
-        let agent_stop = CancellationToken::new();
         let agent_task = tokio::spawn({
-            let stop = agent_stop.clone();
+            let stop = self.agent_stop.clone();
             async move { agent.run(stop).await }
         });
         let stop = stop.child_token();
@@ -193,7 +195,7 @@ impl Supervisor {
             exit => exit,
         };
         renewing.abort();
-        agent_stop.cancel();
+        self.agent_stop.cancel();
         // Its end is only a matter of closing a connection.
         let _ = agent_task.await;
         exit

@@ -8,15 +8,16 @@ use rustls::{CipherSuite, crypto::CryptoProvider};
 /// libraries use it too.
 pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: OnceLock<Arc<CryptoProvider>> = OnceLock::new();
-    let own = PROVIDER.get_or_init(|| {
-        let mut own = rustls::crypto::aws_lc_rs::default_provider();
+    let provider = PROVIDER.get_or_init(|| {
+        let mut provider = rustls::crypto::aws_lc_rs::default_provider();
         // The first choice of Docker Engines too. It is as strong as the P-256 keys, and processors
         // compute its hash.
-        own.cipher_suites
+        provider
+            .cipher_suites
             .sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
         // Keep an existing default: only the embedding program can have set it.
-        let _ = own.clone().install_default();
-        Arc::new(own)
+        let _ = provider.clone().install_default();
+        Arc::new(provider)
     });
-    Arc::clone(own)
+    Arc::clone(provider)
 }

@@ -53,8 +53,8 @@ pub(crate) fn client_config_under(
         .with_safe_default_protocol_versions()
         .expect("the provider supports TLS 1.2 and 1.3")
         .with_root_certificates(root.trust());
-    let own = SingleCertAndKey::from(Arc::clone(&credentials.certified));
-    finish(builder.with_client_cert_resolver(Arc::new(own)))
+    let resolver = SingleCertAndKey::from(Arc::clone(&credentials.certified));
+    finish(builder.with_client_cert_resolver(Arc::new(resolver)))
 }
 
 /// Verifies nothing and presents no certificate. For downloading a root that a join token pins, and

@@ -55,7 +55,7 @@ impl Storage {
     /// Answers an encoded request.
     pub async fn answer(&self, path: &str, request: &[u8]) -> Result<Vec<u8>, Status> {
         let response = self.state().execute(path, request);
-        if self.state().hangs_at.take_if(|own| *own == path).is_some() {
+        if self.state().hangs_at.take_if(|hanging| *hanging == path).is_some() {
             std::future::pending::<()>().await;
         }
         response
@@ -75,7 +75,7 @@ fn decode<T: Message + Default>(request: &[u8]) -> T {
 impl State {
     /// The number of calls with this path.
     pub fn count(&self, path: &str) -> usize {
-        self.calls.iter().filter(|own| *own == path).count()
+        self.calls.iter().filter(|called| *called == path).count()
     }
 
     /// Records a call that is out of order, and refuses it.
@@ -132,9 +132,12 @@ impl State {
         {
             return self.violation(format!("{volume_id} is attached without secrets or context"));
         }
-        let mode = volume_capability.and_then(|own| own.access_mode).unwrap_or_default().mode;
+        let mode = volume_capability
+            .and_then(|capability| capability.access_mode)
+            .unwrap_or_default()
+            .mode;
         if mode < Mode::MultiNodeReaderOnly.into()
-            && disk.attached.iter().any(|own| *own != node_id)
+            && disk.attached.iter().any(|attached| *attached != node_id)
         {
             return self.violation(format!("{volume_id} is attached to a second node"));
         }

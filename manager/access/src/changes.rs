@@ -63,7 +63,8 @@ pub(crate) fn of_node(tables: &Tables, request: &UpdateNodeRequest) -> String {
 }
 
 pub(crate) fn of_cluster(tables: &Tables, request: &UpdateClusterRequest) -> String {
-    let old = tables.get_text::<Cluster>(&request.cluster_id).and_then(|own| own.spec.as_ref());
+    let old =
+        tables.get_text::<Cluster>(&request.cluster_id).and_then(|cluster| cluster.spec.as_ref());
     let Some((old, new)) = old.zip(request.spec.as_ref()) else { return String::new() };
     let rotation = request.rotation.unwrap_or_default();
     let [mut old_ca, new_ca] = [old, new].map(|spec| spec.ca_config.clone().unwrap_or_default());
@@ -85,7 +86,7 @@ pub(crate) fn of_cluster(tables: &Tables, request: &UpdateClusterRequest) -> Str
 
 /// Lists the changes that apply, and the keys of the labels that differ.
 fn with_labels(changes: &[(bool, &str)], annotations: [&Option<Annotations>; 2]) -> String {
-    let [old, new] = annotations.map(|own| own.clone().unwrap_or_default().labels);
+    let [old, new] = annotations.map(|annotations| annotations.clone().unwrap_or_default().labels);
     let keys: BTreeSet<&String> =
         old.keys().chain(new.keys()).filter(|key| old.get(*key) != new.get(*key)).collect();
     let fields =

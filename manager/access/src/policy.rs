@@ -95,9 +95,9 @@ impl Exception {
     pub(crate) fn exceeds(&self, other: &Exception) -> bool {
         match (self, other) {
             (Exception::Bind { is_read_only, .. }, _) => !is_read_only,
-            (Exception::Replicas(own), Exception::Replicas(other)) => own > other,
-            (Exception::Cpus(own), Exception::Cpus(other))
-            | (Exception::Memory(own), Exception::Memory(other)) => own > other,
+            (Exception::Replicas(limit), Exception::Replicas(other)) => limit > other,
+            (Exception::Cpus(limit), Exception::Cpus(other))
+            | (Exception::Memory(limit), Exception::Memory(other)) => limit > other,
             _ => false,
         }
     }
@@ -225,7 +225,7 @@ impl fmt::Display for Exception {
             Exception::Registry(name) => write!(f, "registry={name}"),
             Exception::SecretDriver(name) => write!(f, "secret-driver={name}"),
             Exception::Feature(feature) => f.write_str(
-                FEATURES.iter().find(|(own, _)| own == feature).map_or("", |(_, name)| name),
+                FEATURES.iter().find(|(known, _)| known == feature).map_or("", |(_, name)| name),
             ),
             Exception::Replicas(count) => write!(f, "replicas={count}"),
             Exception::Cpus(nanos) => write!(f, "cpus={}", cpus_text(*nanos)),
@@ -250,25 +250,26 @@ impl Policy {
     }
 
     pub fn registries(self) -> impl Iterator<Item = String> {
-        self.0
-            .into_iter()
-            .filter_map(|own| if let Exception::Registry(name) = own { Some(name) } else { None })
+        self.0.into_iter().filter_map(|exception| {
+            if let Exception::Registry(name) = exception { Some(name) } else { None }
+        })
     }
 
     /// Whether an exception includes this one.
     pub fn allows(&self, needed: &Exception) -> bool {
-        self.0.iter().any(|own| match (own, needed) {
+        self.0.iter().any(|granted| match (granted, needed) {
             (Exception::Bind { is_read_only: only, .. }, Exception::Bind { is_read_only, .. }) => {
-                own.replaces(needed) && (*is_read_only || !only)
+                granted.replaces(needed) && (*is_read_only || !only)
             }
-            (Exception::Ports(own), Exception::Ports(needed)) => {
-                own.contains(needed.start()) && own.contains(needed.end())
+            (Exception::Ports(granted), Exception::Ports(needed)) => {
+                granted.contains(needed.start()) && granted.contains(needed.end())
             }
-            (Exception::Host(own), Exception::Host(needed)) => {
-                let below = own.strip_prefix('*').and_then(|domain| needed.strip_suffix(domain));
-                own == needed || below.is_some_and(is_dns_label)
+            (Exception::Host(granted), Exception::Host(needed)) => {
+                let below =
+                    granted.strip_prefix('*').and_then(|domain| needed.strip_suffix(domain));
+                granted == needed || below.is_some_and(is_dns_label)
             }
-            _ => own == needed,
+            _ => granted == needed,
         })
     }
 
@@ -283,20 +284,24 @@ impl Policy {
     pub fn replicas_max(&self) -> u64 {
         self.0
             .iter()
-            .find_map(|own| if let Exception::Replicas(count) = own { Some(*count) } else { None })
+            .find_map(
+                |exception| {
+                    if let Exception::Replicas(count) = exception { Some(*count) } else { None }
+                },
+            )
             .unwrap_or(DEFAULT_REPLICAS_MAX)
     }
 
     pub fn nano_cpus_max(&self) -> Option<i64> {
-        self.0
-            .iter()
-            .find_map(|own| if let Exception::Cpus(nanos) = own { Some(*nanos) } else { None })
+        self.0.iter().find_map(|exception| {
+            if let Exception::Cpus(nanos) = exception { Some(*nanos) } else { None }
+        })
     }
 
     pub fn memory_bytes_max(&self) -> Option<i64> {
-        self.0
-            .iter()
-            .find_map(|own| if let Exception::Memory(bytes) = own { Some(*bytes) } else { None })
+        self.0.iter().find_map(|exception| {
+            if let Exception::Memory(bytes) = exception { Some(*bytes) } else { None }
+        })
     }
 }
 

@@ -48,7 +48,8 @@ impl Principal {
         };
         // Nobody is authenticated yet, so the refusal must not reveal that the user exists.
         let mut user = users::user(tables, name).ok().flatten().unwrap_or_default();
-        let credential = user.credentials.into_iter().find(|own| own.digest.ct_eq(digest).into());
+        let credential =
+            user.credentials.into_iter().find(|credential| credential.digest.ct_eq(digest).into());
         let credential = credential.ok_or_else(|| {
             refused("the credential is unknown or was revoked; sign in again, or ask for a new one")
         })?;
@@ -133,8 +134,8 @@ impl Principal {
     /// The registries on loopback and link-local addresses that managers ask for this user.
     pub fn local_registries(&self, tables: &Tables) -> Vec<String> {
         let policies = skep_resources::list::<StackPolicy>(tables, &[]).flatten();
-        let own = policies.filter(|policy| self.may(Permission::Deploy, Some(&policy.stack)));
-        own.flat_map(|policy| Policy::new(&policy).registries()).collect()
+        let allowed = policies.filter(|policy| self.may(Permission::Deploy, Some(&policy.stack)));
+        allowed.flat_map(|policy| Policy::new(&policy).registries()).collect()
     }
 }
 

@@ -94,8 +94,8 @@ impl Visible for Service {
             return false;
         }
         let may_deploy = scope.may(Deploy, stack_of(self));
-        for own in self.spec.iter_mut().chain(&mut self.previous_spec) {
-            spec(own, may_deploy);
+        for version in self.spec.iter_mut().chain(&mut self.previous_spec) {
+            spec(version, may_deploy);
         }
         true
     }
@@ -168,9 +168,9 @@ impl Visible for Secret {
             (scope.sees_payload(self), scope.may(Deploy, stack_of(self)));
         if let Some(spec) = self.spec.as_mut().filter(|_| !may_deploy) {
             spec.driver.iter_mut().for_each(|driver| driver.options.clear());
-            spec.annotations
-                .iter_mut()
-                .for_each(|own| own.labels.retain(|key, _| !key.starts_with(DEPLOYMENT_LABELS)));
+            spec.annotations.iter_mut().for_each(|annotations| {
+                annotations.labels.retain(|key, _| !key.starts_with(DEPLOYMENT_LABELS))
+            });
         }
         is_visible
     }

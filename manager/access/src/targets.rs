@@ -145,7 +145,7 @@ fn stack(name: &str) -> Target {
 fn annotated(annotations: Option<&Annotations>) -> Target {
     Target {
         stack: stack_in(annotations).unwrap_or_default().to_owned(),
-        ..named(annotations.map_or("", |own| &own.name))
+        ..named(annotations.map_or("", |annotations| &annotations.name))
     }
 }
 

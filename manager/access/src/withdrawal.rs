@@ -31,8 +31,8 @@ pub fn blocked_specs(tables: &Tables, old: &StackPolicy) -> BlockedSpecs {
             digest: blocked::digest(&task).into(),
             service_name: task.service_annotations.unwrap_or_default().name,
         };
-        let known = specs.extract_if(.., |own| {
-            (&own.service_name, &own.digest) == (&spec.service_name, &spec.digest)
+        let known = specs.extract_if(.., |checked| {
+            (&checked.service_name, &checked.digest) == (&spec.service_name, &spec.digest)
         });
         spec.exceptions.extend(known.flat_map(|known| known.exceptions));
         spec.exceptions.sort_unstable();
@@ -67,8 +67,11 @@ fn was_written_by_user(tables: &Tables, service: &Service) -> bool {
         let user = users::user(tables, name).ok().flatten().unwrap_or_default();
         name.is_empty() || user.grants.iter().any(|grant| grant.has(Permission::Administer))
     };
-    !revision::list(tables, &service.id)
-        .is_ok_and(|all| all.iter().flat_map(|own| [&own.author, &own.replaced_by]).all(is_admin))
+    !revision::list(tables, &service.id).is_ok_and(|all| {
+        all.iter()
+            .flat_map(|deployment| [&deployment.author, &deployment.replaced_by])
+            .all(is_admin)
+    })
 }
 
 /// A task for each spec that can get a node without another write of the service.

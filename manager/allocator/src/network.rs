@@ -144,8 +144,8 @@ fn overlay(
     }
     let subnets = allocations.ipam.add_network(id, &requests).map_err(addresses)?;
     let mut options = spec.driver_config.as_ref().map(|d| d.options.clone()).unwrap_or_default();
-    let own = network.driver_state.iter().flat_map(|driver| &driver.options);
-    options.extend(own.map(|(key, value)| (key.clone(), value.clone())));
+    let stored_options = network.driver_state.iter().flat_map(|driver| &driver.options);
+    options.extend(stored_options.map(|(key, value)| (key.clone(), value.clone())));
     let ids =
         match vxlan_ids(allocations, id, network, options.get(VXLAN_IDS_OPTION), subnets.len()) {
             Ok(ids) => ids,

@@ -42,7 +42,7 @@ impl Client {
         Ok(listed
             .capabilities
             .iter()
-            .flat_map(|own| &own.service)
-            .any(|own| own.number == capability))
+            .flat_map(|listed| &listed.service)
+            .any(|service| service.number == capability))
     }
 }

@@ -46,7 +46,7 @@ pub fn detach(tx: &mut Tx, request: &DetachVolumeRequest) -> Result<VolumeChange
     let DetachVolumeRequest { name, node_id, forget } = request;
     let found = tx
         .find_one::<Volume>(By::Name(name.clone()))
-        .filter(|own| cluster_volumes::name(own) == name);
+        .filter(|volume| cluster_volumes::name(volume) == name);
     let mut volume = Volume::clone(found.ok_or_else(|| DetachError::NotFound(bare(name)))?);
     let hostname = hostname(tx, node_id).to_owned();
     if status_on(&volume, node_id).is_none() {
@@ -74,7 +74,8 @@ pub fn detach(tx: &mut Tx, request: &DetachVolumeRequest) -> Result<VolumeChange
     if *forget {
         volume.publish_status.retain(|status| status.node_id != *node_id);
     }
-    if let Some(status) = volume.publish_status.iter_mut().find(|own| own.node_id == *node_id) {
+    if let Some(status) = volume.publish_status.iter_mut().find(|status| status.node_id == *node_id)
+    {
         enter(status, State::PendingUnpublish);
     }
     tx.update(volume)?;

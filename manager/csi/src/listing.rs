@@ -53,8 +53,9 @@ pub fn all(tables: &Tables) -> Vec<ClusterVolume> {
 /// A sentence for each volume of the service that has a problem.
 pub fn notes(tables: &Tables, service: &Service) -> Vec<String> {
     let wanted = BTreeSet::from_iter(sources_of(service));
-    let own = tables.all::<Volume>().filter(|one| sources(one).any(|own| wanted.contains(&*own)));
-    let notes = own.filter_map(|volume| {
+    let mounted =
+        tables.all::<Volume>().filter(|one| sources(one).any(|source| wanted.contains(&*source)));
+    let notes = mounted.filter_map(|volume| {
         Some(format!("cluster volume {}: {}", name(volume), problem(tables, volume)?))
     });
     notes.take(NOTES_MAX).collect()
@@ -86,7 +87,7 @@ pub fn problem(tables: &Tables, volume: &Volume) -> Option<String> {
     match records::get(tables, &volume.id) {
         Err(error) => Some(error.to_string()),
         Ok(record) if !record.error.is_empty() => Some(record.error),
-        Ok(_) => volume.publish_status.iter().find_map(|own| problem_on(tables, volume, own)),
+        Ok(_) => volume.publish_status.iter().find_map(|status| problem_on(tables, volume, status)),
     }
 }
 

@@ -26,7 +26,8 @@ pub fn encode(tables: &Tables, volume: &Volume, step: &Step) -> Result<Vec<u8>, 
         Step::Create => {
             // Docker's client sends these two empty, which CSI forbids.
             let capacity_range = spec.capacity_range.filter(|range| range.encoded_len() > 0);
-            let topology = spec.accessibility_requirements.filter(|own| own.encoded_len() > 0);
+            let topology =
+                spec.accessibility_requirements.filter(|required| required.encoded_len() > 0);
             let request = CreateVolumeRequest {
                 name: name(volume).to_owned(),
                 capacity_range,
@@ -129,7 +130,8 @@ fn secrets(tables: &Tables, volume: &Volume) -> Result<Strings, Status> {
 fn csi_node_id(tables: &Tables, volume: &Volume, node_id: &str) -> Result<String, Status> {
     let record = records::get(tables, &volume.id).ok();
     // Never an empty one: that would detach the volume from all nodes.
-    let id =
-        record.and_then(|mut own| own.csi_node_ids.remove(node_id)).filter(|id| !id.is_empty());
+    let id = record
+        .and_then(|mut record| record.csi_node_ids.remove(node_id))
+        .filter(|id| !id.is_empty());
     id.ok_or_else(|| Status::unavailable("it has not reported an ID for the node"))
 }

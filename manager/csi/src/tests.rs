@@ -114,16 +114,18 @@ impl Swarm {
     }
 
     async fn end(&self, task: &str) {
-        self.change::<Task>(task, |own| {
-            own.status.get_or_insert_default().set_state(TaskState::Shutdown)
+        self.change::<Task>(task, |task| {
+            task.status.get_or_insert_default().set_state(TaskState::Shutdown)
         })
         .await;
     }
 
     async fn unmount(&self) {
         assert_eq!(self.get::<Volume>("data").publish_status[0].state(), PendingNodeUnpublish);
-        self.change::<Volume>("data", |own| own.publish_status[0].set_state(PendingUnpublish))
-            .await;
+        self.change::<Volume>("data", |volume| {
+            volume.publish_status[0].set_state(PendingUnpublish)
+        })
+        .await;
     }
 
     fn get<T: Object>(&self, id: &str) -> Arc<T> {
@@ -138,7 +140,9 @@ impl Swarm {
     fn expect(&self, expected: &[(&str, State)]) {
         let volume = self.get::<Volume>("data");
         assert_eq!(
-            Vec::from_iter(volume.publish_status.iter().map(|own| (&*own.node_id, own.state()))),
+            Vec::from_iter(
+                volume.publish_status.iter().map(|status| (&*status.node_id, status.state()))
+            ),
             expected
         );
     }
@@ -162,7 +166,7 @@ async fn a_second_node_that_a_stock_leader_has_asked_for_waits_too() {
     let volumes = swarm.get::<Task>("old.1").volumes.clone();
     swarm.create(Task { volumes, ..on(task("new.1"), "n2", TaskState::Preparing) }).await;
     let second = VolumePublishStatus { node_id: "n2".into(), ..Default::default() };
-    swarm.change::<Volume>("data", |own| own.publish_status.push(second)).await;
+    swarm.change::<Volume>("data", |volume| volume.publish_status.push(second)).await;
     swarm.expect(&[("n1", Published), ("n2", PendingPublish)]);
 }
 
@@ -177,7 +181,7 @@ async fn a_new_leader_repeats_the_open_call() {
         assert_eq!(swarm.get::<Volume>("data").publish_status[0].publish_context["node"], "csi-n1");
         swarm.end("old.1").await;
         swarm.unmount().await;
-        swarm.change::<Volume>("data", |own| own.pending_delete = true).await;
+        swarm.change::<Volume>("data", |volume| volume.pending_delete = true).await;
         swarm.new_leader().await;
         let (view, state) = (swarm.store.view(), swarm.storage.state());
         assert_eq!((state.count(call), state.calls.len()), (2, 5), "{call}");
@@ -278,7 +282,7 @@ async fn errors_are_shown_without_secrets_and_retried_by_their_code() {
         assert!(shown().contains("plugin csi cannot attach it: token *** has"), "{}", shown());
 
         swarm.storage.state().errors.clear();
-        swarm.change::<Volume>("data", |own| own.publish_status[0].message.clear()).await;
+        swarm.change::<Volume>("data", |volume| volume.publish_status[0].message.clear()).await;
         swarm.expect(&[("n1", Published)]);
         assert_eq!(shown(), "");
     }
@@ -306,7 +310,7 @@ async fn a_slow_volume_blocks_no_other_and_is_not_leaked_if_removed_meanwhile() 
     swarm.create(new_volume("slow")).await;
     swarm.create(new_volume("data")).await;
     assert!(swarm.get::<Volume>("data").volume_info.is_some());
-    swarm.change::<Volume>("slow", |own| own.pending_delete = true).await;
+    swarm.change::<Volume>("slow", |volume| volume.pending_delete = true).await;
     sleep(HOUR).await;
     assert!(swarm.storage.state().disks.keys().eq(["id-data"]));
 }

@@ -66,9 +66,9 @@ impl Dependencies {
 
     /// Drops the references of a task or volume, and returns what the node can delete, as ids only.
     pub fn release(&mut self, user: Id) -> Vec<Item> {
-        let own = self.of_drivers.remove(&user).into_iter().flatten();
+        let of_user = self.of_drivers.remove(&user).into_iter().flatten();
         let mut items =
-            Vec::from_iter(own.map(|id| Item::Secret(Secret { id, ..Default::default() })));
+            Vec::from_iter(of_user.map(|id| Item::Secret(Secret { id, ..Default::default() })));
         for dependency in self.users.remove(&user).unwrap_or_default() {
             let Some(held) = self.used.get_mut(&dependency) else { continue };
             held.users -= 1;

@@ -163,7 +163,8 @@ impl Leadership {
                 (new, runs_tasks(node, described), !is_ours(described))
             }
             None => {
-                let hostname = description.as_ref().map_or("", |own| own.hostname.as_str());
+                let hostname =
+                    description.as_ref().map_or("", |description| description.hostname.as_str());
                 tracing::warn!(failing = Activity::NodeUnknown.id(), subject = %node, hostname, addr, "a node that is not part of this swarm asks for a session");
                 return Err(Status::unknown("node not found"));
             }

@@ -88,9 +88,9 @@ impl SessionStream {
                     let looked_at = (version(node.meta.as_ref()), cluster_info.clone());
                     if self.sent.as_ref() != Some(&looked_at) {
                         let mut message = cluster_info.message(&self.session.id, node);
-                        message
-                            .managers
-                            .extend(self.contacts.iter().flat_map(|own| own.peers.clone()));
+                        message.managers.extend(
+                            self.contacts.iter().flat_map(|contacts| contacts.peers.clone()),
+                        );
                         self.session.load_balancers.lock().announce(node);
                         self.sent = Some(looked_at);
                         return Some((Ok(message), Some(self)));

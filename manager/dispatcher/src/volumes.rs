@@ -69,5 +69,7 @@ pub fn write_report(tx: &mut Tx, id: VolumeId, node: NodeId) -> Result<(), Recor
             }
         }
     })?;
-    records::modify(tx, id.as_str(), |own| own.detached_node_ids.retain(|id| id != node.as_str()))
+    records::modify(tx, id.as_str(), |record| {
+        record.detached_node_ids.retain(|id| id != node.as_str())
+    })
 }

@@ -59,7 +59,8 @@ fn socket(
     };
     let (interface, kind) = (&plugin["Config"]["Interface"], kind.as_str());
     let mut types = interface["Types"].as_array().into_iter().flatten();
-    if !types.any(|own| text(own).to_lowercase().starts_with(&format!("docker.{kind}/"))) {
+    if !types.any(|declared| text(declared).to_lowercase().starts_with(&format!("docker.{kind}/")))
+    {
         return Err(unavailable(format!("it is not of the type {kind}")));
     }
     if plugin["Enabled"] != true {

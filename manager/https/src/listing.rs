@@ -32,9 +32,9 @@ pub fn list(
         let owner = sites.owners.get(*name);
         (request.names.is_empty() || request.names.contains(name))
             && (request.service_id.is_empty()
-                || owner.is_some_and(|own| own.id == request.service_id))
+                || owner.is_some_and(|service| service.id == request.service_id))
             && (request.stack.is_empty()
-                || owner.is_some_and(|own| labels::stack(own) == Some(&request.stack)))
+                || owner.is_some_and(|service| labels::stack(service) == Some(&request.stack)))
     };
     let obstacle = order_obstacle(&sites);
     let names =
@@ -91,7 +91,7 @@ fn summary(
         let problem = proxy_obstacle(sites)
             .or_else(|| route_obstacle(sites, service.spec.as_ref()?))
             .or_else(|| router_obstacle(sites, service.spec.as_ref()?, name, routed));
-        summary.problems.retain(|own| Some(own) != problem.as_ref());
+        summary.problems.retain(|listed| Some(listed) != problem.as_ref());
         summary.route_problems.extend(problem);
         if let Some(other) = sites.standbys.get(name) {
             summary.problems.push(format!(
@@ -184,13 +184,13 @@ pub fn warnings(tables: &Tables, spec: &ServiceSpec) -> Option<String> {
 
 /// The names of a service's label whose requests go to another service.
 pub fn conflicts(tables: &Tables, service: &Service) -> Vec<String> {
-    let own = service
+    let claimed = service
         .spec
         .as_ref()
         .filter(|spec| https::is_routed(spec))
         .map(https::sites)
         .unwrap_or_default();
-    if own.is_empty() {
+    if claimed.is_empty() {
         return Vec::new();
     }
     let owners = Sites::of(tables).owners;
@@ -202,5 +202,5 @@ pub fn conflicts(tables: &Tables, service: &Service) -> Vec<String> {
             names::service(owner)
         ))
     };
-    own.iter().filter_map(conflict).collect()
+    claimed.iter().filter_map(conflict).collect()
 }

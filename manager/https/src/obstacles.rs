@@ -49,15 +49,16 @@ pub fn router_obstacle(
     if routed.contains(name) {
         return proxy_on_worker(sites);
     }
-    let mut values = spec.annotations.iter().flat_map(|own| own.labels.values());
-    (https::router_names(spec).next().is_some() && !values.any(|own| own.contains("HostRegexp")))
-        .then(|| format!("no Traefik router has this name; add Host(`{name}`) to the rule"))
+    let mut values = spec.annotations.iter().flat_map(|annotations| annotations.labels.values());
+    (https::router_names(spec).next().is_some()
+        && !values.any(|value| value.contains("HostRegexp")))
+    .then(|| format!("no Traefik router has this name; add Host(`{name}`) to the rule"))
 }
 
 /// Only the options of a Traefik without a configuration file can be checked.
 fn missing_option(proxy: &Service) -> Option<String> {
-    let own = container(proxy.spec.as_ref()?.task.as_deref())?;
-    let has = |start| own.args.iter().any(|word| word.to_ascii_lowercase().starts_with(start));
+    let traefik = container(proxy.spec.as_ref()?.task.as_deref())?;
+    let has = |start| traefik.args.iter().any(|word| word.to_ascii_lowercase().starts_with(start));
     (has("--providers.") && !has("--providers.file")).then(|| {
         let name = names::service(proxy);
         format!("{name} does not read Skep's file; give it --providers.file.directory")
@@ -65,8 +66,8 @@ fn missing_option(proxy: &Service) -> Option<String> {
 }
 
 fn missing_network(sites: &Sites<'_>, spec: &ServiceSpec) -> Option<String> {
-    let mut own = spec.task.iter().flat_map(|task| &task.networks).chain(&spec.networks);
-    if own.any(|network| sites.proxies_on(&network.target) > 0) {
+    let mut attachments = spec.task.iter().flat_map(|task| &task.networks).chain(&spec.networks);
+    if attachments.any(|network| sites.proxies_on(&network.target) > 0) {
         return None;
     }
     let name = |proxy: &&Service| {
@@ -105,7 +106,7 @@ fn missing_label(sites: &Sites<'_>, spec: &ServiceSpec) -> Option<String> {
     let containers =
         sites.proxies.iter().filter_map(|proxy| container(proxy.spec.as_ref()?.task.as_deref()));
     let needs_enable = containers
-        .flat_map(|own| &own.args)
+        .flat_map(|container| &container.args)
         .any(|option| option.to_ascii_lowercase().ends_with("exposedbydefault=false"));
     let labels = [
         ("traefik.enable=true", needs_enable && !has_label(spec, "traefik.enable")),
@@ -122,7 +123,7 @@ fn missing_label(sites: &Sites<'_>, spec: &ServiceSpec) -> Option<String> {
 }
 
 fn has_label(spec: &ServiceSpec, end: &str) -> bool {
-    let keys = spec.annotations.iter().flat_map(|own| own.labels.keys());
+    let keys = spec.annotations.iter().flat_map(|annotations| annotations.labels.keys());
     keys.map(|key| key.to_ascii_lowercase())
         .any(|key| key.starts_with("traefik.") && key.ends_with(end))
 }

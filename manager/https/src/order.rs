@@ -40,10 +40,10 @@ pub async fn run(https: &Https, account: &AcmeAccount, mut record: SiteCertifica
             info!(name = record.name, serial = issued.serial, "a certificate was issued");
             let has_service = record.source() == Source::Uploaded
                 && Sites::of(&https.store.view()).owners.contains_key(&record.name);
-            let store = |own: &mut SiteCertificate| {
-                schedule::note_certificate(own, issued);
-                if own.source() == Source::Uploaded {
-                    own.set_source(if has_service { Source::Ordered } else { Source::Adopted });
+            let store = |current: &mut SiteCertificate| {
+                schedule::note_certificate(current, issued);
+                if current.source() == Source::Uploaded {
+                    current.set_source(if has_service { Source::Ordered } else { Source::Adopted });
                 }
             };
             modify(&https.store, &record, store).await.map(drop)
@@ -51,18 +51,20 @@ pub async fn run(https: &Https, account: &AcmeAccount, mut record: SiteCertifica
         Err(error @ HttpsError::Interrupted(_)) => Err(error),
         Err(error) => {
             warn!(name = record.name, %error, "the order of a certificate failed");
-            modify(&https.store, &record, |own| schedule::note_failure(own, &error, https.now()))
-                .await
-                .map(drop)
+            modify(&https.store, &record, |current| {
+                schedule::note_failure(current, &error, https.now())
+            })
+            .await
+            .map(drop)
         }
     }
 }
 
 async fn place(https: &Https, account: &AcmeAccount, record: &mut SiteCertificate) -> Result<()> {
     let key = KeyPair::generate().map_err(invalid)?.serialize_pem();
-    let begin = |own: &mut SiteCertificate| {
-        own.order_key = key;
-        schedule::note_attempt(own, https.now());
+    let begin = |current: &mut SiteCertificate| {
+        current.order_key = key;
+        schedule::note_attempt(current, https.now());
     };
     *record = modify(&https.store, record, begin).await?;
     let replaces =
@@ -74,7 +76,7 @@ async fn place(https: &Https, account: &AcmeAccount, record: &mut SiteCertificat
         }
         outcome => outcome,
     }?;
-    *record = modify(&https.store, record, |own| own.order_url = url).await?;
+    *record = modify(&https.store, record, |current| current.order_url = url).await?;
     Ok(())
 }
 

@@ -118,7 +118,8 @@ impl Https {
     /// The state of a service's names, for `skep service explain`.
     pub async fn explain(&self, service_id: &str) -> Vec<String> {
         let view = self.store.view();
-        let Some(service) = view.get_text::<Service>(service_id).filter(|own| is_relevant(own))
+        let Some(service) =
+            view.get_text::<Service>(service_id).filter(|service| is_relevant(service))
         else {
             return Vec::new();
         };
@@ -155,7 +156,7 @@ impl Https {
         name: &str,
     ) -> Option<String> {
         let routes = sites.routes(sites.tables.get_text::<Service>(service_id)?);
-        let addr = *routes.iter().find(|(own, _)| own == name)?.1.first()?;
+        let addr = *routes.iter().find(|(host, _)| host == name)?.1.first()?;
         let proxy = sites.proxy_tasks().find(|task| is_running(task))?;
         let command = ProxyCommand {
             container_ids: vec![container_id(proxy)?.to_owned()],

@@ -31,7 +31,7 @@ pub(crate) async fn modify(
 ) -> Result<SiteCertificate> {
     let written = store.update(|tx| -> Result<SiteCertificate> {
         let stored = certificate(tx, &seen.name)?
-            .filter(|own| own.issued == seen.issued && own.order_key == seen.order_key);
+            .filter(|current| current.issued == seen.issued && current.order_key == seen.order_key);
         let mut record = stored.ok_or_else(|| {
             HttpsError::Interrupted("it was replaced or removed meanwhile".into())
         })?;
@@ -72,7 +72,7 @@ pub fn import(tx: &mut Tx, request: &ImportCertificateRequest) -> Result<Certifi
             None => SiteCertificate { name: name.clone(), created_at: now, ..Default::default() },
         };
         if request.is_adopted
-            && record.issued.as_ref().is_some_and(|own| own.not_after > issued.not_after)
+            && record.issued.as_ref().is_some_and(|current| current.not_after > issued.not_after)
         {
             change.warnings.push(format!("skipped: {name} has a newer certificate"));
             continue;
@@ -152,8 +152,9 @@ pub fn remove(tx: &mut Tx, request: &RemoveCertificateRequest) -> Result<Certifi
         Err(error) => return Err(error.into()),
     };
     let uses_it =
-        |own: &str| sites.wildcard(own, now).map_or(own, |wildcard| &wildcard.name) == name;
-    if let Some((_, service)) = sites.owners.iter().find(|(own, _)| !request.force && uses_it(own))
+        |host: &str| sites.wildcard(host, now).map_or(host, |wildcard| &wildcard.name) == name;
+    if let Some((_, service)) =
+        sites.owners.iter().find(|(host, _)| !request.force && uses_it(host))
     {
         return Err(invalid(format!(
             "service {} uses it; with --force it has no certificate until a new one is issued",

@@ -64,13 +64,16 @@ impl<'t> Sites<'t> {
     pub fn proxies_on(&self, network_id: &str) -> usize {
         self.proxies
             .iter()
-            .filter(|proxy| networks(proxy).iter().any(|own| own.target == network_id))
+            .filter(|proxy| {
+                networks(proxy).iter().any(|attachment| attachment.target == network_id)
+            })
             .count()
     }
 }
 
 fn runs(task: &Task, spec: &ServiceSpec) -> bool {
-    let plain =
-        |spec| container(spec).map(|own| ContainerSpec { pull_options: None, ..own.clone() });
+    let plain = |spec| {
+        container(spec).map(|container| ContainerSpec { pull_options: None, ..container.clone() })
+    };
     plain(task.spec.as_deref()) == plain(spec.task.as_deref())
 }

@@ -91,8 +91,9 @@ impl<'t> Sites<'t> {
         let option = plain(&format!("certificatesresolvers.{resolver}."));
         let containers =
             self.proxies.iter().filter_map(|proxy| container(proxy.spec.as_ref()?.task.as_deref()));
-        let mut words =
-            containers.flat_map(|own| own.command.iter().chain(&own.args).chain(&own.env));
+        let mut words = containers.flat_map(|container| {
+            container.command.iter().chain(&container.args).chain(&container.env)
+        });
         !self.proxies.is_empty() && !words.any(|word| plain(word).contains(&option))
     }
 
@@ -106,7 +107,8 @@ impl<'t> Sites<'t> {
 
     /// The wildcard certificate that a name uses, if it has no valid one of its own.
     pub fn wildcard(&self, name: &str, now: i64) -> Option<&SiteCertificate> {
-        if self.records.get(name).is_some_and(|own| is_valid(own, now) || own.is_requested) {
+        if self.records.get(name).is_some_and(|record| is_valid(record, now) || record.is_requested)
+        {
             return None;
         }
         self.records.get(&format!("*.{}", name.split_once('.')?.1))

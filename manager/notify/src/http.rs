@@ -56,7 +56,7 @@ impl Transport for Http {
             return Ok(());
         }
         let seconds =
-            response.headers().get(RETRY_AFTER).and_then(|own| own.to_str().ok()?.parse().ok());
+            response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
         Err(SendError::Refused {
             status: response.status(),
             retry_after: seconds.map(Duration::from_secs),

@@ -37,8 +37,8 @@ pub(super) fn must_stop_first(tables: &Tables, task: &Task) -> bool {
 
 /// Whether both tasks have a volume on one node that allows only one writer.
 pub(super) fn exclude_each_other(tables: &Tables, old: &Task, new: &Task) -> bool {
-    let mut common =
-        of_task(tables, new).filter(|one| old.volumes.iter().any(|own| own.id == one.id));
+    let mut common = of_task(tables, new)
+        .filter(|one| old.volumes.iter().any(|attachment| attachment.id == one.id));
     common.any(|volume| matches!(sharing(volume), Sharing::None | Sharing::OneWriter))
         && old.node_id == new.node_id
 }
@@ -55,8 +55,10 @@ impl SlotState<'_> {
     /// Whether a node would take the new task if the old one released its volume.
     pub(super) fn needs_volume_of(&self, new: &Task, old: &Task, decision: &mut Decision) -> bool {
         let wanted = mounts(new.spec.as_deref());
-        let has_same =
-            old.volumes.iter().any(|own| wanted.iter().any(|one| one.source == own.source));
+        let has_same = old
+            .volumes
+            .iter()
+            .any(|attachment| wanted.iter().any(|one| one.source == attachment.source));
         if !has_same || !waits_for_release(new) {
             return false;
         }

@@ -48,13 +48,13 @@ pub(super) fn differs_from(source: TaskSource<'_>, task: &Task, node: Option<&No
     if wanted == task.spec.as_ref() {
         return false;
     }
-    let (Some(wanted), Some(own)) = (wanted, task.spec.as_ref()) else { return true };
-    let own = if node.is_some_and(|node| meets_constraints(source, node)) {
-        &with_constraints_of(own, wanted)
+    let (Some(wanted), Some(actual)) = (wanted, task.spec.as_ref()) else { return true };
+    let actual = if node.is_some_and(|node| meets_constraints(source, node)) {
+        &with_constraints_of(actual, wanted)
     } else {
-        &**own
+        &**actual
     };
-    **wanted != *own && (!has_its_image(task) || *wanted != with_pull_options_of(own, wanted))
+    **wanted != *actual && (!has_its_image(task) || *wanted != with_pull_options_of(actual, wanted))
 }
 
 /// Whether two specs differ at most in their constraints and registry credentials.
@@ -86,10 +86,10 @@ fn with_constraints_of(spec: &TaskSpec, other: &TaskSpec) -> TaskSpec {
 
 fn with_pull_options_of(spec: &TaskSpec, other: &TaskSpec) -> TaskSpec {
     let mut spec = spec.clone();
-    if let (Some(Runtime::Container(own)), Some(Runtime::Container(other))) =
+    if let (Some(Runtime::Container(container)), Some(Runtime::Container(other))) =
         (&mut spec.runtime, &other.runtime)
     {
-        own.pull_options.clone_from(&other.pull_options);
+        container.pull_options.clone_from(&other.pull_options);
     }
     spec
 }

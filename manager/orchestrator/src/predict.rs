@@ -208,10 +208,10 @@ fn stop_other_runs(
     all: &mut Vec<PredictedSlot>,
 ) {
     for (at, tasks) in slots.iter_mut() {
-        let (own, other) = split_by_run(service, std::mem::take(tasks));
+        let (of_run, other) = split_by_run(service, std::mem::take(tasks));
         let running = other.into_iter().filter(|task| is_wanted(task) && !has_ended(task));
         all.extend(running.map(|task| predicted(SlotChange::Stop, *at, Some(task))));
-        *tasks = own;
+        *tasks = of_run;
     }
     slots.retain(|_, tasks| !tasks.is_empty());
 }

@@ -167,7 +167,9 @@ impl DataOfSlot<'_> {
     }
 
     fn has_pin_on(&self, node: NodeId) -> bool {
-        self.mounted.iter().any(|own| volumes::is_pinned_on(self.tables, &own.name, node.as_str()))
+        self.mounted
+            .iter()
+            .any(|volume| volumes::is_pinned_on(self.tables, &volume.name, node.as_str()))
     }
 
     fn check_pins(&self, node: NodeId) -> Result<NodeId, DataWait> {

@@ -212,7 +212,8 @@ impl SchedulerState {
     /// Asks the nodes of preassigned tasks.
     fn confirm_preassigned(&mut self, out: &mut Vec<Decision>) {
         for task in std::mem::take(&mut self.due) {
-            let shared = self.tasks.get(&task).and_then(|own| self.shared_room(own.spec(), &task));
+            let shared =
+                self.tasks.get(&task).and_then(|waiting| self.shared_room(waiting.spec(), &task));
             let Some(TrackedTask::Preassigned { spec, node, is_pinned, status_text }) =
                 self.tasks.get_mut(&task)
             else {

@@ -107,9 +107,9 @@ pub fn value(response: &[u8]) -> Result<Bytes, DriverError> {
 /// The secret as a node gets it. An engine looks for this ID before the plain one.
 pub fn for_task(secret: &Secret, task: &Task, value: Bytes) -> Secret {
     let id = format!("{}.{}", secret.id, task.id);
-    let mut own = Secret { id, internal: true, ..secret.clone() };
-    own.spec.get_or_insert_default().data = value;
-    own
+    let mut of_task = Secret { id, internal: true, ..secret.clone() };
+    of_task.spec.get_or_insert_default().data = value;
+    of_task
 }
 
 #[cfg(test)]

@@ -48,7 +48,7 @@ fn choose<'a>(candidates: &[&'a Path], own: &[&Path], is_installed: bool) -> Opt
 }
 
 fn is_own(path: &Path, own: &[&Path]) -> bool {
-    own.iter().any(|own| is_same_file(own, path))
+    own.iter().any(|socket| is_same_file(socket, path))
 }
 
 fn is_installed() -> bool {

@@ -144,18 +144,18 @@ fn node_row(samples: &Samples, node: &Node) -> UsageRow {
 fn add_resources(row: &mut UsageRow, task: &Task, with_limits: bool) {
     let resources = task.spec.as_ref().and_then(|spec| spec.resources.as_ref());
     let reserved = amounts(resources.and_then(|resources| resources.reservations.as_ref()));
-    for (sum, own) in
+    for (sum, amount) in
         [&mut row.reserved_nano_cpus, &mut row.reserved_memory_bytes].into_iter().zip(reserved)
     {
-        *sum = sum.saturating_add(own);
+        *sum = sum.saturating_add(amount);
     }
     if with_limits {
         let limits = amounts(resources.and_then(|resources| resources.limits.as_ref()));
-        for (sum, own) in
+        for (sum, amount) in
             [&mut row.limit_nano_cpus, &mut row.limit_memory_bytes].into_iter().zip(limits)
         {
-            let is_unlimited = own == 0 || *sum == 0 && row.tasks > 0;
-            *sum = if is_unlimited { 0 } else { sum.saturating_add(own) };
+            let is_unlimited = amount == 0 || *sum == 0 && row.tasks > 0;
+            *sum = if is_unlimited { 0 } else { sum.saturating_add(amount) };
         }
     }
     row.tasks += 1;

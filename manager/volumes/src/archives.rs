@@ -27,7 +27,7 @@ impl Volumes {
         let users = users::of_volumes(&self.store.view(), std::slice::from_ref(name), &node_id);
         let writes = |user: &&User| {
             user.is_active()
-                && user.volumes.iter().any(|own| own.name == *name && !own.is_read_only)
+                && user.volumes.iter().any(|mounted| mounted.name == *name && !mounted.is_read_only)
         };
         let writers = service_names(users.iter().filter(writes));
         let warning = (*transfer_id == 0 && !writers.is_empty()).then(|| {

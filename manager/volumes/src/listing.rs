@@ -44,8 +44,8 @@ pub fn all(tables: &Tables, samples: &Samples) -> Vec<LocalVolume> {
             .into_iter()
             .flat_map(|node| users_of.get(&[name.as_str(), node]));
         add_users(tables, &mut volume, &Vec::from_iter(users.flatten().copied()));
-        let mut own = operations.iter().filter(|one| one.concerns(name));
-        volume.operation = own
+        let mut of_volume = operations.iter().filter(|one| one.concerns(name));
+        volume.operation = of_volume
             .rfind(|one| {
                 one.node_id == *node_id
                     || one.to_node_id == *node_id && one.phase() >= Phase::Starting
@@ -99,7 +99,10 @@ pub(crate) fn describe(
 fn add_users(tables: &Tables, volume: &mut LocalVolume, users: &[&User]) {
     let saves = |user: &&User| {
         ServiceSettings::of_service(&user.service).backup.get() == Some(true)
-            && user.volumes.iter().any(|own| own.name == volume.name && own.is_read_only)
+            && user
+                .volumes
+                .iter()
+                .any(|mounted| mounted.name == volume.name && mounted.is_read_only)
     };
     let backups = users.iter().copied().filter(saves);
     let times = backups

@@ -129,7 +129,7 @@ pub fn unpin(tx: &mut Tx, request: &UnpinVolumeRequest) -> Result<VolumeChange> 
 /// A warning about the pins that a change on this host leaves as they are.
 fn other_pins(tables: &Tables, name: &str, host: &str) -> Option<String> {
     let pins = volumes::pins(tables, name).ok()?;
-    let hosts = Vec::from_iter(pins.iter().map(|pin| &pin.hostname).filter(|own| *own != host));
+    let hosts = Vec::from_iter(pins.iter().map(|pin| &pin.hostname).filter(|other| *other != host));
     (!hosts.is_empty()).then(|| format!("volume {name} stays pinned on {}, so tasks may use the data there; see 'skep volume unpin --node'", shortened(&hosts)))
 }
 

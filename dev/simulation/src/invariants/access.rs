@@ -31,7 +31,8 @@ fn grants(change: &Change) -> Result<(), Violation> {
     let has_node = |task: &&Task| (TaskState::Assigned..=TaskState::Running).contains(&state(task));
     for (old, new) in change.of::<Task>() {
         if let (None, Some(task)) = (old.filter(has_node), new.filter(has_node))
-            && let Some(privilege) = privileges(task).iter().find(|own| !granted.contains(own))
+            && let Some(privilege) =
+                privileges(task).iter().find(|privilege| !granted.contains(privilege))
         {
             return Err(violation!("{} has {privilege}", describe_task(change.new, task)));
         }
@@ -42,8 +43,10 @@ fn grants(change: &Change) -> Result<(), Violation> {
 /// Apart from what the administrator has given to the administrator's own image.
 fn privileges(task: &Task) -> Vec<String> {
     let Some(container) = container(task.spec.as_deref()) else { return Vec::new() };
-    let has_role =
-        task.service_annotations.iter().any(|own| own.labels.contains_key(labels::API_ROLE));
+    let has_role = task
+        .service_annotations
+        .iter()
+        .any(|annotations| annotations.labels.contains_key(labels::API_ROLE));
     let mounts = container.mounts.iter().filter_map(|mount| match mount.source.as_str() {
         ADMIN_PATH if container.image == ADMIN_IMAGE => None,
         SOCKET if has_role => Some("discovery".to_owned()),

@@ -109,7 +109,7 @@ pub fn describe_task(tables: &Tables, task: &Task) -> String {
 
 fn describe_volume(tables: &Tables, volume: &Volume) -> String {
     let host = |id| tables.get_text::<Node>(id).map_or("no node", |node| hostname(node));
-    let states = volume.publish_status.iter().map(|own| (host(&own.node_id), own.state()));
+    let states = volume.publish_status.iter().map(|status| (host(&status.node_id), status.state()));
     format!("volume {}: {:?}", volume.name().unwrap_or_default(), Vec::from_iter(states))
 }
 

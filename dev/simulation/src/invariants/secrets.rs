@@ -31,9 +31,9 @@ impl Secrets {
         for (machine, worker) in world.workers() {
             for secret in worker.node().held() {
                 let uses = |id: &str| {
-                    self.of_task
-                        .get(id)
-                        .is_none_or(|secrets| secrets.iter().any(|own| is_it(&secret, own, id)))
+                    self.of_task.get(id).is_none_or(|secrets| {
+                        secrets.iter().any(|secret_id| is_it(&secret, secret_id, id))
+                    })
                 };
                 if !worker.node().tasks().iter().any(|(task, _)| uses(task.id.as_str())) {
                     return Err(violation!(
@@ -60,9 +60,10 @@ pub fn check_at_rest(world: &World, tables: &Tables) -> Result<(), Violation> {
         let tasks = Vec::from_iter(tasks);
         let is_used = |held: &str| {
             tasks.iter().any(|task| {
-                let mut secrets =
-                    container(task.spec.as_deref()).into_iter().flat_map(|own| &own.secrets);
-                secrets.any(|own| is_it(held, &own.secret_id, &task.id))
+                let mut secrets = container(task.spec.as_deref())
+                    .into_iter()
+                    .flat_map(|container| &container.secrets);
+                secrets.any(|reference| is_it(held, &reference.secret_id, &task.id))
             })
         };
         if let Some(secret) = worker.node().held().iter().find(|secret| !is_used(secret)) {

@@ -117,7 +117,8 @@ pub fn detach_from_lost(world: &World, tables: &Tables) -> Vec<Call> {
     let mut calls = Vec::new();
     for node_id in lost.filter_map(|machine| machine.node_id()) {
         for volume in tables.all::<Volume>() {
-            if status_on(volume, &node_id).is_some_and(|own| own.state() != State::PendingUnpublish)
+            if status_on(volume, &node_id)
+                .is_some_and(|status| status.state() != State::PendingUnpublish)
             {
                 let request = DetachVolumeRequest {
                     name: name(volume).into(),
@@ -140,14 +141,18 @@ pub fn repairs(tables: &Tables) -> impl Iterator<Item = Call> {
     let rivals = tables.find::<Service>(By::NamePrefix("rival".into()));
     inactive
         .map(|volume| set_availability(volume, Active))
-        .chain(rivals.map(|own| Call::remove_service(own)))
+        .chain(rivals.map(|rival| Call::remove_service(rival)))
 }
 
 pub fn remove_unused(tables: &Tables) -> impl Iterator<Item = Call> {
-    let unused =
-        tables.all::<Volume>().filter(|own| own.publish_status.is_empty() && !own.pending_delete);
-    unused.map(|own| {
-        Call::new(format!("remove volume {}", name(own)), Request::RemoveVolume(own.id.clone()))
+    let unused = tables
+        .all::<Volume>()
+        .filter(|volume| volume.publish_status.is_empty() && !volume.pending_delete);
+    unused.map(|removable| {
+        Call::new(
+            format!("remove volume {}", name(removable)),
+            Request::RemoveVolume(removable.id.clone()),
+        )
     })
 }
 

@@ -32,7 +32,7 @@ impl Action {
         };
         let exception = pick(rng, &EXCEPTIONS).to_owned();
         let is_allowed =
-            users::policy(tables, STACK).is_ok_and(|own| own.exceptions.contains(&exception));
+            users::policy(tables, STACK).is_ok_and(|policy| policy.exceptions.contains(&exception));
         match rng.random_range(0..9) {
             0 => Action::RemoveUser,
             1 => Action::RemoveGrant,

@@ -106,7 +106,7 @@ impl History<'_> {
         let now = self.simulation.world.now();
         let user = users::user(&self.tables(), USER).ok().flatten().unwrap_or_default();
         if let Some(token) = &self.token
-            && user.credentials.iter().all(|own| own.digest != token.digest()[..])
+            && user.credentials.iter().all(|credential| credential.digest != token.digest()[..])
             && self.revoked.as_ref().is_none_or(|(known, _)| known.digest() != token.digest())
         {
             self.revoked = Some((token.clone(), now));

@@ -26,12 +26,11 @@ impl Load {
     pub fn report(self, worker: &Worker) -> impl Future<Output = ()> + use<> {
         let (node, started) = (worker.node().clone(), Instant::now());
         worker.report_usage(rand::random(), move |task| {
-            let own = node
-                .tasks()
-                .into_iter()
-                .filter(|(own, state)| own.service_name == SERVICE && *state == TaskState::Running);
+            let tasks = node.tasks().into_iter().filter(|(task, state)| {
+                task.service_name == SERVICE && *state == TaskState::Running
+            });
             let mut running = self.0.lock();
-            running.insert(node.id().to_owned(), own.count());
+            running.insert(node.id().to_owned(), tasks.count());
             let total = if started.elapsed() < HIGH_DURATION { HIGH } else { LOW };
             let share = total / running.values().sum::<usize>().max(1) as f64
                 * rand::rng().random_range(1.0 - NOISE..1.0 + NOISE);

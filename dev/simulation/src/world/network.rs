@@ -130,8 +130,8 @@ impl Network {
     /// The machine forgets its connections, and tells nobody.
     pub fn power_off(&mut self, host: HostId) {
         self.powered_off.insert(host);
-        let own = self.sockets.values_mut().filter(|socket| socket.host == host);
-        own.for_each(|socket| socket.fail(ErrorKind::ConnectionAborted));
+        let of_host = self.sockets.values_mut().filter(|socket| socket.host == host);
+        of_host.for_each(|socket| socket.fail(ErrorKind::ConnectionAborted));
     }
 
     pub fn power_on(&mut self, host: HostId) {

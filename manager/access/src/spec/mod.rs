@@ -177,7 +177,7 @@ impl<'c> Checker<'c> {
             kind,
             new,
             self.annotations(old, new)
-                .and_then(|()| self.secret_driver(driver.map(|own| &*own.name))),
+                .and_then(|()| self.secret_driver(driver.map(|driver| &*driver.name))),
         )
     }
 

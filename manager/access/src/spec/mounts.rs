@@ -132,7 +132,9 @@ mod tests {
                 checker.cluster_volume(source).unwrap();
             }
             checker.secret_driver(Some("vault:latest")).unwrap();
-            Vec::from_iter(checker.missing.take().iter().map(|own| own.exception.to_string()))
+            Vec::from_iter(
+                checker.missing.take().iter().map(|missing| missing.exception.to_string()),
+            )
         };
         let exceptions = missing();
         assert_eq!(

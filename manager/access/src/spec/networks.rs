@@ -140,8 +140,9 @@ fn attachments(spec: &ServiceSpec) -> impl Iterator<Item = &NetworkAttachmentCon
 
 /// What resolves to the service on this network, in lower case.
 fn dns_names(spec: &ServiceSpec, network_id: &str) -> BTreeSet<String> {
-    let mut own = attachments(spec).filter(|attachment| attachment.target == network_id).peekable();
-    if own.peek().is_none() {
+    let mut on_network =
+        attachments(spec).filter(|attachment| attachment.target == network_id).peekable();
+    if on_network.peek().is_none() {
         return BTreeSet::new();
     }
     let names = spec
@@ -149,6 +150,6 @@ fn dns_names(spec: &ServiceSpec, network_id: &str) -> BTreeSet<String> {
         .iter()
         .map(|annotations| &annotations.name)
         .chain(container_of(spec).map(|container| &container.hostname));
-    let names = names.chain(own.flat_map(|attachment| &attachment.aliases));
+    let names = names.chain(on_network.flat_map(|attachment| &attachment.aliases));
     names.filter(|name| !name.is_empty()).map(|name| name.to_ascii_lowercase()).collect()
 }

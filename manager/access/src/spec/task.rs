@@ -33,17 +33,17 @@ fn effective_spec(task: &Task) -> ServiceSpec {
     let has_socket = task.spec.as_deref().is_some_and(mounts_docker_socket);
     labels.retain(|key, _| key == STACK || key == API_ROLE && has_socket);
     let mut spec = task.spec.clone();
-    if let Some(own) = &mut spec {
-        own.placement = None;
+    if let Some(task_spec) = &mut spec {
+        task_spec.placement = None;
         // A policy may require limits.
-        let limits = own.resources.take().and_then(|resources| resources.limits);
-        own.resources.get_or_insert_default().limits =
+        let limits = task_spec.resources.take().and_then(|resources| resources.limits);
+        task_spec.resources.get_or_insert_default().limits =
             limits.map(|limits| Resources { generic: Vec::new(), ..limits });
-        if own.networks.is_empty() {
+        if task_spec.networks.is_empty() {
             // Old clients name the networks outside of the task's spec.
             let networks =
                 task.networks.iter().filter_map(|attachment| attachment.network.as_deref());
-            own.networks = networks
+            task_spec.networks = networks
                 .filter(|network| !is_ingress(network))
                 .map(|network| NetworkAttachmentConfig {
                     target: network.id.clone(),

@@ -184,8 +184,9 @@ impl AddressSpace {
             let (mut start, last) = bounds(pool);
             while start <= last {
                 let candidate = net_at(family, start, prefix);
-                let own = others.iter().copied().find(|other| overlap(other, &candidate));
-                let Some(taken) = own.or(self.overlapping(&candidate).map(|(net, _)| net)) else {
+                let requested = others.iter().copied().find(|other| overlap(other, &candidate));
+                let Some(taken) = requested.or(self.overlapping(&candidate).map(|(net, _)| net))
+                else {
                     return Some(candidate);
                 };
                 start = bounds(&candidate).1.max(bounds(&taken).1).checked_add(1)?;

@@ -127,8 +127,8 @@ impl Addresses {
     pub fn usage(&self) -> SubnetUsage {
         let (total, used) = (self.serial.total(), self.serial.count());
         let (first, last) = bounds(&self.subnet.net);
-        let own = (self.usable.0 - first) + (last - self.usable.1);
-        let taken = own + self.held.len() as u128;
+        let unusable = (self.usable.0 - first) + (last - self.usable.1);
+        let taken = unusable + self.held.len() as u128;
         SubnetUsage { subnet: self.subnet, total, used, free: total - used, taken }
     }
 

@@ -133,13 +133,13 @@ pub(super) fn labels_match(
     wanted.iter().all(|(key, value)| {
         labels
             .and_then(|labels| labels.get(key))
-            .is_some_and(|own| value.is_empty() || own == value)
+            .is_some_and(|actual| value.is_empty() || actual == value)
     })
 }
 
 /// The values contain it, or there are none.
-pub(super) fn any_or_empty<T: PartialEq>(values: &[T], own: &T) -> bool {
-    values.is_empty() || values.contains(own)
+pub(super) fn any_or_empty<T: PartialEq>(values: &[T], actual: &T) -> bool {
+    values.is_empty() || values.contains(actual)
 }
 
 /// No filter has more values than are worth holding each object against.

@@ -95,8 +95,10 @@ struct Briefs(HashMap<String, Interned<TaskSpec>>);
 
 impl Briefs {
     fn of(&mut self, task: &Task) -> Task {
-        let stack =
-            task.service_annotations.as_ref().and_then(|own| own.labels.get_key_value(STACK));
+        let stack = task
+            .service_annotations
+            .as_ref()
+            .and_then(|annotations| annotations.labels.get_key_value(STACK));
         let runtime = task.spec.as_ref().and_then(|spec| spec.runtime.as_ref());
         Task {
             id: task.id.clone(),

@@ -58,10 +58,10 @@ impl Payload for Secret {
     }
 
     fn has_content_of(&self, spec: &SecretSpec) -> bool {
-        self.spec.as_ref().is_some_and(|own| {
-            (spec.data.is_empty() || spec.data == own.data)
-                && (spec.driver.is_none() || spec.driver == own.driver)
-                && (spec.templating.is_none() || spec.templating == own.templating)
+        self.spec.as_ref().is_some_and(|current| {
+            (spec.data.is_empty() || spec.data == current.data)
+                && (spec.driver.is_none() || spec.driver == current.driver)
+                && (spec.templating.is_none() || spec.templating == current.templating)
         })
     }
 
@@ -102,9 +102,9 @@ impl Payload for Config {
     }
 
     fn has_content_of(&self, spec: &ConfigSpec) -> bool {
-        self.spec.as_ref().is_some_and(|own| {
-            (spec.data.is_empty() || spec.data == own.data)
-                && (spec.templating.is_none() || spec.templating == own.templating)
+        self.spec.as_ref().is_some_and(|current| {
+            (spec.data.is_empty() || spec.data == current.data)
+                && (spec.templating.is_none() || spec.templating == current.templating)
         })
     }
 
@@ -156,7 +156,8 @@ pub fn update_labels<T: Payload>(
     let spec = T::validate_update(spec)?;
     let mut object: T = at_version(tx, id, version)?;
     let given = T::spec_annotations(spec);
-    let has_same_name = object.annotations().map(|own| &own.name) == given.map(|given| &given.name);
+    let has_same_name =
+        object.annotations().map(|annotations| &annotations.name) == given.map(|given| &given.name);
     if !has_same_name || !object.has_content_of(spec) {
         return Err(ControlError::argument("only updates to Labels are allowed"));
     }

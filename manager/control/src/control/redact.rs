@@ -138,13 +138,13 @@ mod tests {
         let plain = cluster(&Cluster::default());
         assert_eq!(plain.default_address_pool, ["10.0.0.0/8"]);
         assert_eq!((plain.subnet_size, plain.vxlanudp_port), (24, 4789));
-        let own = cluster(&Cluster {
+        let shown = cluster(&Cluster {
             default_address_pool: vec!["10.9.0.0/16".into()],
             subnet_size: 26,
             vxlanudp_port: 4790,
             ..Default::default()
         });
-        assert_eq!(own.default_address_pool, ["10.9.0.0/16"]);
-        assert_eq!((own.subnet_size, own.vxlanudp_port), (26, 4790));
+        assert_eq!(shown.default_address_pool, ["10.9.0.0/16"]);
+        assert_eq!((shown.subnet_size, shown.vxlanudp_port), (26, 4790));
     }
 }

@@ -44,40 +44,44 @@ pub(super) async fn find<R: Send + 'static>(
     request: ListTasksRequest,
     take: fn(&Arc<Task>) -> R,
 ) -> Result<Response<Vec<R>>, Status> {
-    let own = request.filters.clone().unwrap_or_default();
+    let task_filters = request.filters.clone().unwrap_or_default();
     // No index has the names of tasks.
-    let visits = if own.names.is_empty() && own.name_prefixes.is_empty() {
-        control.visits::<Task>(by(&common_filter!(request.filters)?, &own))
+    let visits = if task_filters.names.is_empty() && task_filters.name_prefixes.is_empty() {
+        control.visits::<Task>(by(&common_filter!(request.filters)?, &task_filters))
     } else {
         control.visits::<Task>(By::All)
     };
     let found = move |tables: &Tables| -> Result<Vec<R>, ControlError> {
         let filter = common_filter!(request.filters)?;
         for (len, what) in [
-            (own.service_ids.len(), "service ids"),
-            (own.node_ids.len(), "node ids"),
-            (own.desired_states.len(), "desired states"),
-            (own.runtimes.len(), "runtimes"),
+            (task_filters.service_ids.len(), "service ids"),
+            (task_filters.node_ids.len(), "node ids"),
+            (task_filters.desired_states.len(), "desired states"),
+            (task_filters.runtimes.len(), "runtimes"),
         ] {
             bounded(len, what)?;
         }
-        let admits = |task: &Task| admits(tables, &own, task);
-        Ok(filter.list_by(by(&filter, &own), tables, service_labels, admits, take))
+        let admits = |task: &Task| admits(tables, &task_filters, task);
+        Ok(filter.list_by(by(&filter, &task_filters), tables, service_labels, admits, take))
     };
     control.query(visits, found).await
 }
 
 /// The narrowest question to an index that covers the filters. Clients ask for the tasks of one
 /// service or node all the time.
-fn by(filter: &Filter, own: &Filters) -> By {
+fn by(filter: &Filter, task_filters: &Filters) -> By {
     // An invalid ID matches no task.
     match filter.by() {
-        By::All if !own.service_ids.is_empty() => By::Or(
-            own.service_ids.iter().filter_map(|id| id.parse().ok().map(By::Service)).collect(),
+        By::All if !task_filters.service_ids.is_empty() => By::Or(
+            task_filters
+                .service_ids
+                .iter()
+                .filter_map(|id| id.parse().ok().map(By::Service))
+                .collect(),
         ),
-        By::All if !own.node_ids.is_empty() => {
-            By::Or(own.node_ids.iter().filter_map(|id| id.parse().ok().map(By::Node)).collect())
-        }
+        By::All if !task_filters.node_ids.is_empty() => By::Or(
+            task_filters.node_ids.iter().filter_map(|id| id.parse().ok().map(By::Node)).collect(),
+        ),
         by => by,
     }
 }

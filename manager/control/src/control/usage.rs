@@ -53,7 +53,7 @@ fn volumes(tables: &Tables, reference: &By) -> impl Iterator<Item = String> {
     let is_it =
         move |secret: &str| matches!(reference, By::ReferencedSecret(id) if id.as_str() == secret);
     let users = tables.all::<Volume>().filter(move |volume| {
-        volume.spec.iter().flat_map(|spec| &spec.secrets).any(|own| is_it(&own.secret))
+        volume.spec.iter().flat_map(|spec| &spec.secrets).any(|reference| is_it(&reference.secret))
     });
     users.map(|volume| volume.name().unwrap_or_default().into_owned())
 }

@@ -41,14 +41,15 @@ pub(super) async fn list(
     request: ListVolumesRequest,
 ) -> Result<ListVolumesResponse, ControlError> {
     let filter = common_filter!(request.filters)?;
-    let own = request.filters.clone().unwrap_or_default();
-    bounded(own.groups.len(), "groups")?;
-    bounded(own.drivers.len(), "drivers")?;
+    let volume_filters = request.filters.clone().unwrap_or_default();
+    bounded(volume_filters.groups.len(), "groups")?;
+    bounded(volume_filters.drivers.len(), "drivers")?;
     let view = control.read().await?;
     let volumes = filter.list::<Volume>(&view, own_labels, |volume| {
         volume.spec.as_ref().is_some_and(|spec| {
             let driver = spec.driver.as_ref().map(|driver| driver.name.clone()).unwrap_or_default();
-            any_or_empty(&own.groups, &spec.group) && any_or_empty(&own.drivers, &driver)
+            any_or_empty(&volume_filters.groups, &spec.group)
+                && any_or_empty(&volume_filters.drivers, &driver)
         })
     });
     Ok(ListVolumesResponse { volumes })
@@ -113,7 +114,7 @@ pub(super) async fn update(
     Ok(UpdateVolumeResponse { volume: Some(Volume::clone(&volume)) })
 }
 
-fn changes_allowed(own: Option<&VolumeSpec>, given: &VolumeSpec) -> bool {
+fn changes_allowed(stored: Option<&VolumeSpec>, given: &VolumeSpec) -> bool {
     let fixed = |spec: &VolumeSpec| {
         let mut spec = VolumeSpec { availability: 0, ..spec.clone() };
         if let Some(annotations) = &mut spec.annotations {
@@ -121,7 +122,7 @@ fn changes_allowed(own: Option<&VolumeSpec>, given: &VolumeSpec) -> bool {
         }
         spec
     };
-    own.is_none_or(|own| fixed(own) == fixed(given))
+    stored.is_none_or(|current| fixed(current) == fixed(given))
 }
 
 /// Removes a volume that is not in use, or by force. One that a plugin may have made is marked, and

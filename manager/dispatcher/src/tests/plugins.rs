@@ -75,8 +75,12 @@ fn line(change: AssignmentChange) -> String {
     let action = change.action();
     match change.assignment.unwrap().item.unwrap() {
         Item::Task(task) => format!("{action:?} {}", task.id),
-        Item::Secret(own) => {
-            format!("{action:?} {}={}", own.id, own.spec.unwrap_or_default().data.escape_ascii())
+        Item::Secret(secret) => {
+            format!(
+                "{action:?} {}={}",
+                secret.id,
+                secret.spec.unwrap_or_default().data.escape_ascii()
+            )
         }
         Item::Volume(volume) => format!("{action:?} {} {}", volume.id, volume.driver.unwrap().name),
         Item::Config(_) => unreachable!(),

@@ -24,9 +24,11 @@ pub async fn connect(container: &Value, port: u32) -> Result<tokio::net::TcpStre
         .as_object()
         .into_iter()
         .flat_map(|networks| networks.values());
-    let own = networks.filter_map(|network| network["IPAddress"].as_str()?.parse().ok());
-    let addrs: Vec<IpAddr> =
-        [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()].into_iter().chain(own).collect();
+    let of_container = networks.filter_map(|network| network["IPAddress"].as_str()?.parse().ok());
+    let addrs: Vec<IpAddr> = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]
+        .into_iter()
+        .chain(of_container)
+        .collect();
     let stream = net_namespace::run(container, move || connect_to_any(&addrs, port)).await?;
     let stream = stream.map_err(|error| {
         Status::failed_precondition(format!(

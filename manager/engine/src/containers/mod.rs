@@ -120,8 +120,9 @@ impl Dial for LinkDial {
             Arc::make_mut(&mut tls).alpn_protocols.push(BULK_ALPN.to_vec());
         }
         // Behind NAT, this machine may not reach its own advertised address.
-        let own = node.manager().filter(|own| own.advertised_addr().as_deref() == Some(addr));
+        let own =
+            node.manager().filter(|manager| manager.advertised_addr().as_deref() == Some(addr));
         connect::Dial::new(tls, PeerName::Manager)
-            .dial(&own.map_or_else(|| addr.to_owned(), |own| own.local_addr().to_string()))
+            .dial(&own.map_or_else(|| addr.to_owned(), |manager| manager.local_addr().to_string()))
     }
 }

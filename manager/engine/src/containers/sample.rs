@@ -36,7 +36,7 @@ impl Sample {
                 stats["blkio_stats"]["io_service_bytes_recursive"].as_array().into_iter().flatten();
             sum(all
                 .filter(|one| {
-                    one["op"].as_str().is_some_and(|own| own.eq_ignore_ascii_case(operation))
+                    one["op"].as_str().is_some_and(|name| name.eq_ignore_ascii_case(operation))
                 })
                 .map(|one| &one["value"]))
         };

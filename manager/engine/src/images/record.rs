@@ -100,7 +100,8 @@ impl Record {
         containers: &[Container],
         is_containerd: bool,
     ) -> Vec<NodeImage> {
-        let in_use: BTreeSet<&String> = containers.iter().map(|own| &own.image_id).collect();
+        let in_use: BTreeSet<&String> =
+            containers.iter().map(|container| &container.image_id).collect();
         let unused = images.iter().rev().filter(|image| !in_use.contains(&image.id));
         let mut found: Vec<NodeImage> =
             unused.filter_map(|image| self.candidate(image, is_containerd)).collect();

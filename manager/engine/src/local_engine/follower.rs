@@ -148,33 +148,33 @@ impl Follower {
 
     async fn pair(&mut self, info: &EngineInfo) -> Result<(), Problem> {
         let Some(node) = self.node() else { return Ok(()) };
-        let (own, id) = (&mut self.membership, &info.swarm.node_id);
-        let is_same_engine = own.engine_id.replace(id.clone()).as_ref() == Some(id);
+        let (membership, id) = (&mut self.membership, &info.swarm.node_id);
+        let is_same_engine = membership.engine_id.replace(id.clone()).as_ref() == Some(id);
         let api_socket = pair::socket_for_tasks(&self.config).await.unwrap_or_default();
         let mut request = PairRequest {
             engine_node_id: id.clone(),
             api_socket,
-            is_new: own.is_new,
+            is_new: membership.is_new,
             ..Default::default()
         };
         // A worker cannot read the store, so it relies on the leader's answer.
-        own.is_paired =
-            pair::is_current(&node, &request).unwrap_or(own.is_paired && is_same_engine);
+        membership.is_paired =
+            pair::is_current(&node, &request).unwrap_or(membership.is_paired && is_same_engine);
         let mut result = Ok(());
         // Only a manager needs a pair with an engine that is a manager itself: for a takeover.
-        if !own.is_paired && (node.manager().is_some() || !info.swarm.control_available) {
+        if !membership.is_paired && (node.manager().is_some() || !info.swarm.control_available) {
             if node.manager().is_none() {
-                request.proof = pair::proof(info, &own.daemon_id).await?.into();
+                request.proof = pair::proof(info, &membership.daemon_id).await?.into();
             }
             let sent = pair::send(&node, request).await;
             result = sent.map_err(|status| Problem::of_pairing(&status, &self.config.socket));
-            own.is_paired = result.is_ok();
+            membership.is_paired = result.is_ok();
         }
         if matches!(result, Ok(()) | Err(Problem::OldLeader)) {
-            own.is_new = false;
-            if own.needs_activation {
+            membership.is_new = false;
+            if membership.needs_activation {
                 join::activate(&self.daemon, id).await?;
-                own.needs_activation = false;
+                membership.needs_activation = false;
             }
         }
         result

@@ -191,7 +191,8 @@ impl LocalEngine for PairedEngine {
         let mut outcome = self.outcome.subscribe();
         let done = outcome.wait_for(|outcome| outcome.requests >= wanted);
         if timeout(FOLLOW_TIMEOUT, done).await.is_err() {
-            self.outcome.send_modify(|own| own.problem = Some(Problem::TimedOut.to_string()));
+            self.outcome
+                .send_modify(|outcome| outcome.problem = Some(Problem::TimedOut.to_string()));
         }
     }
 

@@ -64,8 +64,8 @@ pub fn is_current(node: &Node, request: &PairRequest) -> Option<bool> {
     let view = node.manager()?.view();
     let own = view.get::<swarmkit::Node>(&node.identity().node_id);
     let engine = view.get_text::<swarmkit::Node>(&request.engine_node_id);
-    Some(own.zip(engine).is_some_and(|(own, engine)| {
-        is_pair(own, engine) && label(engine, SOCKET_LABEL).unwrap_or("") == request.api_socket
+    Some(own.zip(engine).is_some_and(|(daemon, engine)| {
+        is_pair(daemon, engine) && label(engine, SOCKET_LABEL).unwrap_or("") == request.api_socket
     }))
 }
 

@@ -84,7 +84,8 @@ fn has_same_managers(daemon: &GetStatusResponse, engine: &EngineSwarm) -> bool {
     let is_ours = |manager: &RemoteManager| {
         let id = &manager.node_id;
         !id.is_empty()
-            && (*id == daemon.node_id || daemon.managers.iter().any(|own| own.node_id == *id))
+            && (*id == daemon.node_id
+                || daemon.managers.iter().any(|manager| manager.node_id == *id))
     };
     engine.remote_managers.iter().flatten().any(is_ours)
 }

@@ -16,7 +16,7 @@ pub struct ProxyFile {
 }
 
 fn identity(path: &Path) -> Option<(u64, u64)> {
-    path.metadata().ok().map(|own| (own.dev(), own.ino()))
+    path.metadata().ok().map(|metadata| (metadata.dev(), metadata.ino()))
 }
 
 impl ProxyFile {
@@ -46,7 +46,7 @@ impl ProxyFile {
         let _writing = self.writing.lock();
         let matches = |content: &[u8]| digest(&SHA256, content).as_ref() == wanted;
         if content.is_empty() || !matches(content) {
-            return Ok(fs::read(self.path()).is_ok_and(|own| matches(&own)));
+            return Ok(fs::read(self.path()).is_ok_and(|content| matches(&content)));
         }
         if !self.folder().exists() {
             self.create_folder()?;
@@ -75,7 +75,7 @@ impl ProxyFile {
 
     /// Whether a running proxy has this folder at `mounted`. True if that cannot be found out.
     pub fn is_at(&self, mounted: &Path) -> bool {
-        identity(mounted).is_none_or(|own| Some(own) == identity(&self.folder()))
+        identity(mounted).is_none_or(|mounted| Some(mounted) == identity(&self.folder()))
     }
 
     /// Before a restore, the state folder is renamed, and a running proxy keeps the folder in it.

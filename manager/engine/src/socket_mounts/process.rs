@@ -61,7 +61,7 @@ impl Process {
         let status = self.read("status").unwrap_or_default();
         let has = |field: &str, id: u32| {
             let ids = status.lines().find_map(|line| line.strip_prefix(field)).unwrap_or_default();
-            ids.split_whitespace().any(|own| own.parse() == Ok(id))
+            ids.split_whitespace().any(|word| word.parse() == Ok(id))
         };
         let is_in_group = has("Gid:", socket.gid()) || has("Groups:", socket.gid());
         let needed = if is_in_group { Mode::WGRP } else { Mode::WOTH };

@@ -22,7 +22,8 @@ pub struct Sockets {
 impl Sockets {
     /// Whose socket a file is.
     pub(super) fn side_of(&self, file: &Metadata) -> Option<Side> {
-        let is_it = |path: &Path| path.metadata().is_ok_and(|own| is_same_file(&own, file));
+        let is_it =
+            |path: &Path| path.metadata().is_ok_and(|metadata| is_same_file(&metadata, file));
         self.all().find(|(_, path)| is_it(path)).map(|(side, _)| side)
     }
 

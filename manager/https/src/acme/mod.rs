@@ -155,7 +155,8 @@ async fn challenge(order: &mut Order) -> Result<Step> {
         AuthorizationStatus::Valid => return Ok(Step::Wait),
         AuthorizationStatus::Pending => {}
         _ => {
-            let cause = authorization.challenges.iter().find_map(|own| own.error.as_ref());
+            let cause =
+                authorization.challenges.iter().find_map(|challenge| challenge.error.as_ref());
             return Err(HttpsError::Refused(
                 cause.map_or("the authorization has ended".into(), describe),
             ));
@@ -207,7 +208,7 @@ impl From<Error> for HttpsError {
             }
             Error::Api(problem) => HttpsError::Refused(describe(&problem)),
             Error::Other(error) => {
-                error.downcast().map_or_else(|other| invalid(cause(&*other)), |own| *own)
+                error.downcast().map_or_else(|other| invalid(cause(&*other)), |error| *error)
             }
             Error::Json(_) => {
                 invalid("the CA's answer is not ACME; check the URL of its directory")

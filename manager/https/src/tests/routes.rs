@@ -13,7 +13,7 @@ async fn servers(world: &World) -> Vec<String> {
     servers
         .into_iter()
         .flatten()
-        .map(|own| own["url"].as_str().unwrap().replace("http://10.0.0.", ""))
+        .map(|server| server["url"].as_str().unwrap().replace("http://10.0.0.", ""))
         .collect()
 }
 
@@ -68,7 +68,10 @@ async fn own_routers_get_certificates_and_no_route_around_their_middlewares() {
     ];
     world.deploy("web", &labels).await;
     pass(5).await;
-    assert_eq!(Vec::from_iter(world.list().into_iter().map(|own| own.name)), ["a.org", "b.org"]);
+    assert_eq!(
+        Vec::from_iter(world.list().into_iter().map(|summary| summary.name)),
+        ["a.org", "b.org"]
+    );
     assert_eq!(world.served_chains().await.len(), 2);
     assert!(world.file().await["http"]["routers"]["skep-a_org"].is_null());
     world.assert_says("a.org", "also set traefik.http.services.NAME.loadbalancer.server.port");
@@ -86,11 +89,11 @@ async fn a_forgotten_rule_or_option_is_named() {
         .await;
     world.assert_says("b.org", "add Host(`b.org`) to the rule");
     let forget = |service: &mut Service| {
-        let own = container(service.spec.as_ref().unwrap().task.as_deref()).unwrap().clone();
+        let current = container(service.spec.as_ref().unwrap().task.as_deref()).unwrap().clone();
         service.spec = Some(spec(
             "proxy",
             &[],
-            ContainerSpec { args: vec!["--providers.swarm".into()], ..own },
+            ContainerSpec { args: vec!["--providers.swarm".into()], ..current },
         ));
     };
     world.store.update(|tx| tx.modify::<Service>(&"proxy".parse().unwrap(), forget)).await.unwrap();

@@ -171,7 +171,7 @@ impl World {
 
     #[track_caller]
     pub fn assert_says(&self, name: &str, text: &str) {
-        let sentence = self.list().iter().find(|own| own.name == name).unwrap().sentence();
+        let sentence = self.list().iter().find(|summary| summary.name == name).unwrap().sentence();
         assert!(sentence.contains(text), "{sentence}");
     }
 
@@ -198,6 +198,8 @@ impl World {
     pub async fn served_chains(&self) -> Vec<String> {
         let file = self.file().await;
         let certificates = file["tls"]["certificates"].as_array().into_iter().flatten();
-        certificates.map(|own| own["certFile"].as_str().unwrap().to_owned()).collect()
+        certificates
+            .map(|certificate| certificate["certFile"].as_str().unwrap().to_owned())
+            .collect()
     }
 }

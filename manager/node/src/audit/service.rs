@@ -163,7 +163,7 @@ fn read(
 }
 
 fn matches(record: &AuditRecord, request: &ListAuditRecordsRequest) -> bool {
-    let is = |own: &str, wanted: &str| wanted.is_empty() || own == wanted;
+    let is = |actual: &str, wanted: &str| wanted.is_empty() || actual == wanted;
     (!request.only_refused || record.result == REFUSED)
         && is(&record.user, &request.user)
         && is(&record.stack, &request.stack)

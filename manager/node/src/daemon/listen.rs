@@ -36,9 +36,9 @@ impl ListenAddr {
 
     /// Refuses an address that `--listen` of the daemon would override.
     pub(super) fn check(self, config: &Config) -> Result<(), InvalidValue> {
-        let differs = |own: &SocketAddr| {
-            self.ip.is_some_and(|ip| ip != own.ip())
-                || self.port.is_some_and(|port| port != own.port())
+        let differs = |current: &SocketAddr| {
+            self.ip.is_some_and(|ip| ip != current.ip())
+                || self.port.is_some_and(|port| port != current.port())
         };
         match config.listen.filter(differs) {
             Some(own) => Err(InvalidValue::new(format!(

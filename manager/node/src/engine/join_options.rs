@@ -57,8 +57,10 @@ impl EngineJoinOptions {
     /// Refuses what the engine would refuse only after the daemon has entered the swarm.
     pub fn check(&self) -> Result<(), InvalidValue> {
         let addr = &self.data_path_addr;
-        let is_interface =
-            || if_addrs::get_if_addrs().is_ok_and(|all| all.iter().any(|own| own.name == *addr));
+        let is_interface = || {
+            if_addrs::get_if_addrs()
+                .is_ok_and(|all| all.iter().any(|interface| interface.name == *addr))
+        };
         if addr.is_empty()
             || addr.parse().is_ok_and(|ip: IpAddr| !ip.is_unspecified())
             || is_interface()

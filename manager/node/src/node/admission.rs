@@ -81,7 +81,7 @@ impl Admission {
             let view = self.store.view();
             let mut blacklist = cluster::get(&view)
                 .into_iter()
-                .flat_map(|own| own.blacklisted_certificates.values());
+                .flat_map(|cluster| cluster.blacklisted_certificates.values());
             (is_fast(&view), blacklist.any(|entry| entry.expiry == Some(cluster::NEVER)))
         };
         if !is_fast && !had_undated {

@@ -108,7 +108,8 @@ pub async fn write_state(
         // The manager corrects it when it listens, but a joiner begins with this one.
         addr: {
             let port = former_port.unwrap_or(config.listen_or_default().port());
-            let configured = config.advertise.as_ref().map(|own| own.with_default_port(port));
+            let configured =
+                config.advertise.as_ref().map(|advertise| advertise.with_default_port(port));
             configured.unwrap_or_else(|| format!("{}:{port}", host.unwrap_or_default()))
         },
     };

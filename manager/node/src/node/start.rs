@@ -274,8 +274,8 @@ impl NodeStarter<'_> {
         let (first, advertise) = if identity.role == Role::Manager {
             let own = known.iter().find(|known| known.node_id == identity.node_id.as_str());
             let own = own
-                .filter(|own| is_specific(&own.addr))
-                .and_then(|own| host_and_port(&own.addr).ok());
+                .filter(|known| is_specific(&known.addr))
+                .and_then(|known| host_and_port(&known.addr).ok());
             // The only member of a new group has no leader that could fill in its host.
             let towards = known.first().filter(|_| own.is_some() || !force_new_cluster);
             let ip = self.advertise_ip(towards.map(|known| known.addr.as_str())).await?;

@@ -224,8 +224,9 @@ impl Call {
             self.access.check_policy_update(update).await?;
         }
         if let Some(decoded) = decoded
-            && principal.as_ref().is_some_and(|own| {
-                is_restricted && self.access.with_scope(own, |scope| decoded.check(scope)).is_err()
+            && principal.as_ref().is_some_and(|principal| {
+                is_restricted
+                    && self.access.with_scope(principal, |scope| decoded.check(scope)).is_err()
             })
         {
             let (identity, now) = (&self.identity, self.access.clock.now().into());
@@ -264,7 +265,7 @@ impl Call {
         let decoded = self.decode(request, None).await?;
         let sign_in = decoded.as_ref().and_then(Decoded::get::<SignInRequest>);
         let is_device_code = self.route.method.path == GET_DEVICE_CODE;
-        if (is_device_code || sign_in.is_some_and(|own| own.id_token.is_empty()))
+        if (is_device_code || sign_in.is_some_and(|request| request.id_token.is_empty()))
             && self.access.is_throttled(self.source)
         {
             return Err(throttled());

@@ -155,7 +155,7 @@ pub(super) fn remove_grant(tx: &mut Tx, name: &str, grant: &Grant) -> Result<(),
             bare(name)
         )));
     }
-    user.grants.retain(|own| own != grant);
+    user.grants.retain(|held| held != grant);
     save(tx, &user)
 }
 

@@ -80,7 +80,7 @@ fn updated(
     let remove = |policy: &mut StackPolicy, exception: &Exception| {
         policy
             .exceptions
-            .extract_if(.., |own| own.parse().is_ok_and(|own| exception.replaces(&own)))
+            .extract_if(.., |stored| stored.parse().is_ok_and(|stored| exception.replaces(&stored)))
             .count()
     };
     for text in &request.remove {

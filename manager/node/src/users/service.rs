@@ -218,8 +218,8 @@ impl Users for UsersService {
     ) -> Result<Response<skep::ListProvidersResponse>, Status> {
         let view = self.read().await?;
         let providers = skep_resources::list(&view, &[])
-            .map(|own| {
-                Ok(IdentityProvider { client_secret: String::new(), known_keys: None, ..own? })
+            .map(|provider| {
+                Ok(IdentityProvider { client_secret: String::new(), known_keys: None, ..provider? })
             })
             .collect::<Result<_, ControlError>>()?;
         Ok(Response::new(skep::ListProvidersResponse { providers }))
@@ -251,10 +251,9 @@ fn case_warning(tables: &Tables, name: &str) -> Option<String> {
 /// What the user would otherwise find out at their first change of the stack.
 fn stack_warning(tables: &Tables, grant: &skep::Grant) -> Option<String> {
     let stack = Some(&grant.stack).filter(|stack| !stack.is_empty())?;
-    if !tables
-        .all::<Service>()
-        .any(|service| service.annotations().and_then(|own| own.labels.get(STACK)) == Some(stack))
-    {
+    if !tables.all::<Service>().any(|service| {
+        service.annotations().and_then(|annotations| annotations.labels.get(STACK)) == Some(stack)
+    }) {
         return Some(format!("stack {stack} has no services yet"));
     }
     let checker =

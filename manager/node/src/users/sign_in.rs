@@ -119,8 +119,8 @@ impl Authentication for UsersService {
             let mut user = accounts::user(tx, &name)?;
             if user
                 .credentials
-                .extract_if(.., |own| {
-                    own.kind() == CredentialKind::Session && own.digest == digest[..]
+                .extract_if(.., |credential| {
+                    credential.kind() == CredentialKind::Session && credential.digest == digest[..]
                 })
                 .count()
                 > 0
@@ -216,7 +216,7 @@ fn remove_expired(tx: &mut Tx) -> Result<(), ControlError> {
     let is_unused = |user: &User| {
         provider_of(&user.name).is_some()
             && user.grants.is_empty()
-            && user.credentials.iter().all(|own| is_expired(own, tx.now()))
+            && user.credentials.iter().all(|credential| is_expired(credential, tx.now()))
     };
     let unused: Vec<User> = skep_resources::list::<User>(tx, &[])
         .flatten()

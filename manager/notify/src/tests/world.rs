@@ -98,7 +98,11 @@ impl World {
 
     /// A field of each message so far.
     pub fn field(&self, name: &str) -> Vec<String> {
-        self.outside().messages.iter().map(|own| own[name].as_str().unwrap().into()).collect()
+        self.outside()
+            .messages
+            .iter()
+            .map(|message| message[name].as_str().unwrap().into())
+            .collect()
     }
 }
 

@@ -111,7 +111,9 @@ fn is_called_for(tables: &Tables, old: &Task, planned: &TaskMove) -> bool {
 }
 
 fn is_cancelled(task: &Task) -> bool {
-    task.annotations.as_ref().is_some_and(|own| own.labels.contains_key(MOVE_CANCELLED_LABEL))
+    task.annotations
+        .as_ref()
+        .is_some_and(|annotations| annotations.labels.contains_key(MOVE_CANCELLED_LABEL))
 }
 
 /// When the task was changed last.

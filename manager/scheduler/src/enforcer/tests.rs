@@ -209,7 +209,10 @@ async fn tasks_are_rejected_when_their_node_changes() {
     // What no rule reads changes nothing; what a constraint reads does.
     let id: NodeId = NODE.parse().unwrap();
     store.update(|tx| tx.modify::<Node>(&id, |node| node.certificate = None)).await.unwrap();
-    store.update(|tx| tx.modify::<Node>(&id, |own| own.spec = node("b", None).spec)).await.unwrap();
+    store
+        .update(|tx| tx.modify::<Node>(&id, |stored| stored.spec = node("b", None).spec))
+        .await
+        .unwrap();
     let commit = timeout(Duration::from_secs(20), watcher.next()).await.unwrap().unwrap();
     let Event::Task(change) = &commit.events[0] else { panic!("a task changed") };
     let status = change.new.as_ref().unwrap().status.as_ref().unwrap();

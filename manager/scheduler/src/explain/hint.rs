@@ -48,11 +48,11 @@ pub fn hint(
         }
         Filter::Constraints => constraints(spec, all),
         Filter::Platform => {
-            let own: BTreeSet<String> = all.iter().map(|node| platform_of(node.object())).collect();
+            let available: BTreeSet<String> = all.iter().map(|node| platform_of(node.object())).collect();
             format!(
                 "add a node of platform {}, or use an image for {}",
                 platforms(requirements),
-                listed(own.into_iter())
+                listed(available.into_iter())
             )
         }
         Filter::HostPorts => {

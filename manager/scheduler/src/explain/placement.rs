@@ -20,8 +20,11 @@ pub fn explain_placement(
     spec: &GroupSpec,
     only: Option<NodeIndex>,
 ) -> PlacementExplanation {
-    let nodes: Vec<(NodeIndex, &NodeInfo)> =
-        state.nodes().iter().filter(|(index, _)| only.is_none_or(|own| own == *index)).collect();
+    let nodes: Vec<(NodeIndex, &NodeInfo)> = state
+        .nodes()
+        .iter()
+        .filter(|(index, _)| only.is_none_or(|wanted| wanted == *index))
+        .collect();
     let mut failures = Failures::default();
     let mut failing: Vec<(NodeIndex, &NodeInfo, Vec<Filter>)> = Vec::new();
     for (index, node) in &nodes {

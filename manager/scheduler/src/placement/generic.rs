@@ -101,14 +101,16 @@ impl GenericPool {
                     Some(Free::Named(names)) => names.remove(&named.value),
                     _ => false,
                 },
-                Some(Resource::DiscreteResourceSpec(own)) => match self.kinds.get_mut(&own.kind) {
-                    Some(Free::Counted(free)) => {
-                        let enough = *free >= own.value;
-                        *free = (*free - own.value).max(0);
-                        enough
+                Some(Resource::DiscreteResourceSpec(discrete)) => {
+                    match self.kinds.get_mut(&discrete.kind) {
+                        Some(Free::Counted(free)) => {
+                            let enough = *free >= discrete.value;
+                            *free = (*free - discrete.value).max(0);
+                            enough
+                        }
+                        _ => false,
                     }
-                    _ => false,
-                },
+                }
                 None => true,
             };
         }
@@ -127,10 +129,10 @@ impl GenericPool {
                     counted => *counted = Free::Named(BTreeSet::from([named.value.clone()])),
                 }
             }
-            Some(Resource::DiscreteResourceSpec(own)) => {
-                let free = self.kinds.entry(own.kind.clone()).or_insert(Free::Counted(0));
+            Some(Resource::DiscreteResourceSpec(discrete)) => {
+                let free = self.kinds.entry(discrete.kind.clone()).or_insert(Free::Counted(0));
                 if let Free::Counted(count) = free {
-                    *count = count.saturating_add(own.value.max(0));
+                    *count = count.saturating_add(discrete.value.max(0));
                 }
             }
             None => {}

@@ -8,13 +8,13 @@ pub fn platform_matches(platforms: &[Platform], node: &Node) -> bool {
     if platforms.is_empty() {
         return true;
     }
-    let Some(own) = node.description.as_ref().and_then(|d| d.platform.as_ref()) else {
+    let Some(actual) = node.description.as_ref().and_then(|d| d.platform.as_ref()) else {
         return false;
     };
     platforms.iter().any(|wanted| {
-        (wanted.os.is_empty() || wanted.os == own.os)
+        (wanted.os.is_empty() || wanted.os == actual.os)
             && (wanted.architecture.is_empty()
-                || architecture(&wanted.architecture) == architecture(&own.architecture))
+                || architecture(&wanted.architecture) == architecture(&actual.architecture))
     })
 }
 
@@ -40,7 +40,7 @@ mod tests {
     #[test]
     fn an_image_runs_where_one_of_its_platforms_is() {
         let any: &[Platform] = &[];
-        for (wanted, own, expected) in [
+        for (wanted, actual, expected) in [
             (any, None, true),
             (&[platform("linux", "amd64")][..], None, false),
             (&[platform("linux", "amd64")], Some(platform("linux", "x86_64")), true),
@@ -57,10 +57,13 @@ mod tests {
             ),
         ] {
             let node = Node {
-                description: Some(NodeDescription { platform: own.clone(), ..Default::default() }),
+                description: Some(NodeDescription {
+                    platform: actual.clone(),
+                    ..Default::default()
+                }),
                 ..Default::default()
             };
-            assert_eq!(platform_matches(wanted, &node), expected, "{wanted:?} on {own:?}");
+            assert_eq!(platform_matches(wanted, &node), expected, "{wanted:?} on {actual:?}");
         }
     }
 }

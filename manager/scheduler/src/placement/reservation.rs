@@ -33,11 +33,11 @@ fn asked(resources: &Resources) -> Reservation {
     let mut generic = BTreeMap::new();
     for resource in &resources.generic {
         let (kind, value) = match &resource.resource {
-            Some(Resource::DiscreteResourceSpec(own)) => (own.kind.clone(), own.value),
+            Some(Resource::DiscreteResourceSpec(asked)) => (asked.kind.clone(), asked.value),
             // Nodes give out names as they choose. No node has a kind of this text, so the task
             // waits, as with a stock manager, and the text says why.
-            Some(Resource::NamedResourceSpec(own)) => {
-                (format!("{}={} (only a number can be reserved)", own.kind, own.value), 1)
+            Some(Resource::NamedResourceSpec(asked)) => {
+                (format!("{}={} (only a number can be reserved)", asked.kind, asked.value), 1)
             }
             None => continue,
         };
@@ -91,9 +91,9 @@ mod tests {
                 value: "a".into(),
             })),
         };
-        let own = Reservation::of(Some(&spec(1, 2, vec![discrete(1), discrete(2), named])));
-        assert_eq!((own.nano_cpus, own.memory_bytes), (1, 2));
+        let reservation = Reservation::of(Some(&spec(1, 2, vec![discrete(1), discrete(2), named])));
+        assert_eq!((reservation.nano_cpus, reservation.memory_bytes), (1, 2));
         let by_name = "gpu=a (only a number can be reserved)";
-        assert_eq!(own.generic, BTreeMap::from([("gpu".into(), 3), (by_name.into(), 1)]));
+        assert_eq!(reservation.generic, BTreeMap::from([("gpu".into(), 3), (by_name.into(), 1)]));
     }
 }

@@ -46,14 +46,15 @@ fn planned<const PARTS: usize>(
     let Builder { arcs: all, vertices, to_sink, .. } = builder;
     let mut network = Network::new(Rooms::new(state), all, vertices);
     // Most moves concern one service, and are found much faster in its own part.
-    for own in &arcs {
-        network.improve::<PARTS>(to_sink.clone(), own.clone());
+    for of_service in &arcs {
+        network.improve::<PARTS>(to_sink.clone(), of_service.clone());
     }
     network.improve::<PARTS>(to_sink.clone(), to_sink.end..network.arcs.len());
 
     let mut moves = Vec::new();
-    for (service, own) in services.iter().zip(arcs) {
-        let of_nodes = || network.arcs[own.clone()].iter().filter_map(|arc| Some((arc, arc.home?)));
+    for (service, of_service) in services.iter().zip(arcs) {
+        let of_nodes =
+            || network.arcs[of_service.clone()].iter().filter_map(|arc| Some((arc, arc.home?)));
         let node = |arc: &network::Arc| NodeIndex::try_from(arc.head).unwrap_or(NodeIndex::MAX);
         let count = |n: i64| usize::try_from(n).unwrap_or(0);
         let mut goals =

@@ -98,7 +98,7 @@ pub(super) fn generic_text(resource: &GenericResource) -> String {
     use skep_proto::swarmkit::generic_resource::Resource;
     match resource.resource.as_ref().unwrap() {
         Resource::NamedResourceSpec(named) => format!("{}={}", named.kind, named.value),
-        Resource::DiscreteResourceSpec(own) => format!("{}:{}", own.kind, own.value),
+        Resource::DiscreteResourceSpec(discrete) => format!("{}:{}", discrete.kind, discrete.value),
     }
 }
 

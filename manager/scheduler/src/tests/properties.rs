@@ -44,10 +44,10 @@ proptest! {
             web[number_of(node)] += *count as u32;
         }
         for node in got.keys() {
-            let own = number_of(node);
-            let leaf = (0..nodes.len()).filter(|other| nodes[*other].0 == nodes[own].0);
+            let chosen = number_of(node);
+            let leaf = (0..nodes.len()).filter(|other| nodes[*other].0 == nodes[chosen].0);
             let least = leaf.map(|other| web[other]).min().unwrap();
-            prop_assert!(web[own] <= least + 1, "{} of {:?} in {:?}", node, web, nodes);
+            prop_assert!(web[chosen] <= least + 1, "{} of {:?} in {:?}", node, web, nodes);
         }
         // The same between zones: one that got any has at most one more than any other.
         let zone_sum = |zone: u8| {

@@ -95,7 +95,9 @@ fn every_mount_must_fit_and_the_obstacle_is_named() {
     let mut paused = data();
     paused.spec.as_mut().unwrap().set_availability(VolumeAvailability::Pause);
     let engine = |version: &str| {
-        described("n1", |own| own.engine.get_or_insert_default().engine_version = version.into())
+        described("n1", |description| {
+            description.engine.get_or_insert_default().engine_version = version.into()
+        })
     };
     let fit = || with_csi(node("n1"));
     for (node, volume, expected) in [

@@ -100,13 +100,14 @@ fn tasks_that_are_not_ready_or_over_are_passed_over() {
 
 #[test]
 fn a_preassigned_task_waits_for_its_own_node_only() {
-    let own = |name: &str, node: &str| Task { node_id: node.into(), slot: 0, ..whole(name) };
+    let global_task =
+        |name: &str, node: &str| Task { node_id: node.into(), slot: 0, ..whole(name) };
     let mut cluster = Cluster::of([node("n1"), node("n2")]);
     cluster.put(on(task("idle.1"), "n1", TaskState::Running));
     cluster.put(on(whole("busy.2"), "n1", TaskState::Running));
-    cluster.put(own("all.1", "n1"));
-    cluster.put(own("all.2", "n2"));
-    cluster.put(own("all.3", "gone"));
+    cluster.put(global_task("all.1", "n1"));
+    cluster.put(global_task("all.2", "n2"));
+    cluster.put(global_task("all.3", "gone"));
     assert_eq!(cluster.lines(), ["all.1 waits: insufficient resources on 1 node", "all.2 -> n2"]);
     assert_eq!(cluster.lines(), [""; 0]);
     cluster.put_node(drained(node("n1")));

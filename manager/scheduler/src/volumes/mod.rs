@@ -97,7 +97,9 @@ impl Volumes {
 
     /// Acts as if the nodes without a task had released the volume.
     pub fn detach_unused(&mut self, id: VolumeId) {
-        let Some(mut volume) = self.objects.get(&id).map(|own| Volume::clone(own)) else { return };
+        let Some(mut volume) = self.objects.get(&id).map(|stored| Volume::clone(stored)) else {
+            return;
+        };
         let users = || self.users.get(&id).into_iter().flat_map(BTreeMap::values);
         volume
             .publish_status
@@ -186,7 +188,8 @@ impl Volumes {
     ) -> usize {
         let attached = self.attached.get(node.id().as_str()).into_iter().flatten();
         let used = node.tasks().filter_map(|task| self.of_task.get(task)).flatten();
-        let ids = BTreeSet::from_iter(attached.chain(used).chain(chosen).filter(|own| **own != id));
+        let ids =
+            BTreeSet::from_iter(attached.chain(used).chain(chosen).filter(|other| **other != id));
         let volumes = ids.into_iter().filter_map(|id| self.objects.get(id));
         volumes.filter(|volume| is_same(driver(volume), plugin)).count()
     }

@@ -63,7 +63,9 @@ pub struct User {
 pub fn writes(task: &Task, attachments: &[VolumeAttachment], volume_id: &str) -> bool {
     let mut writable = mounts(task.spec.as_deref()).iter().filter(|mount| !mount.readonly);
     writable.any(|mount| {
-        attachments.iter().any(|own| own.id == volume_id && own.target == mount.target)
+        attachments
+            .iter()
+            .any(|attachment| attachment.id == volume_id && attachment.target == mount.target)
     })
 }
 
@@ -89,7 +91,7 @@ pub fn check_node<'n>(
         }
         _ => Obstacle::NoPlugin(driver(volume).to_owned()),
     })?;
-    if !topologies.is_empty() && !topologies.iter().any(|own| is_in(own, node, info)) {
+    if !topologies.is_empty() && !topologies.iter().any(|topology| is_in(topology, node, info)) {
         return Err(Obstacle::Topology);
     }
     Ok(info)
@@ -99,8 +101,12 @@ pub fn check_node<'n>(
 /// is unknown matches, or no swarm without labels could use such volumes.
 fn is_in(topology: &Topology, node: &Node, info: &NodeCsiInfo) -> bool {
     topology.segments.iter().all(|(key, value)| {
-        let reported = info.accessible_topology.as_ref().and_then(|own| own.segments.get(key));
-        reported.map(String::as_str).or_else(|| label(node, key)).is_none_or(|own| own == value)
+        let reported =
+            info.accessible_topology.as_ref().and_then(|topology| topology.segments.get(key));
+        reported
+            .map(String::as_str)
+            .or_else(|| label(node, key))
+            .is_none_or(|actual| actual == value)
     })
 }
 

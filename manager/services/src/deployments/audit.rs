@@ -45,7 +45,10 @@ fn describe(plan: &DeploymentPlan) -> String {
         .chain(payloads)
         .chain(networks)
         .filter(|(_, action, _)| *action != ChangeAction::Keep);
-    let mut text = format!("deployment {}", plan.deployment.as_ref().map_or(0, |own| own.number));
+    let mut text = format!(
+        "deployment {}",
+        plan.deployment.as_ref().map_or(0, |deployment| deployment.number)
+    );
     while let Some((name, action, specs)) = changes.next() {
         let fields = specs.map(|(old, new)| skep_access::changes::of_service(old.clone(), new));
         let what = match action {

@@ -32,7 +32,8 @@ pub enum Revoked<'r> {
 /// sentence for each.
 pub fn cancel(tx: &mut Tx, revoked: Revoked<'_>) -> Result<Vec<String>, ControlError> {
     let all = skep_resources::list::<Deployment>(tx, &[]).flatten().filter(is_unfinished);
-    let ended: Vec<Deployment> = all.filter(|own| has_lost_rights(tx, own, revoked)).collect();
+    let ended: Vec<Deployment> =
+        all.filter(|deployment| has_lost_rights(tx, deployment, revoked)).collect();
     // These writes create nothing, so they draw no IDs.
     let (mut notes, mut rng) = (Vec::new(), StdRng::seed_from_u64(0));
     for deployment in ended {
@@ -82,7 +83,7 @@ pub(super) fn submitter(
     let Principal { name, credential, .. } = Principal::of(tables, &author.0, now)?;
     let credentials = users::user(tables, &name)?.unwrap_or_default().credentials;
     let is_rollback = !matches!(request.source, Some(Source::File(_)));
-    let used = credentials.into_iter().find(|own| own.id == credential);
+    let used = credentials.into_iter().find(|stored| stored.id == credential);
     Ok(used.map(|used| Submitter { user: name, credential, groups: used.groups, is_rollback }))
 }
 
@@ -103,7 +104,7 @@ pub(super) fn check_author(
 /// again.
 pub(super) fn check_not_cancelled(tx: &Tx, stack: &str, number: u64) -> Result<(), ControlError> {
     let found = skep_resources::get::<Deployment>(tx, &key(stack, number))?;
-    if found.is_some_and(|own| own.state() == DeploymentState::Cancelled) {
+    if found.is_some_and(|deployment| deployment.state() == DeploymentState::Cancelled) {
         Err(ControlError::Unknown)
     } else {
         Ok(())

@@ -53,7 +53,7 @@ impl Certificates for CertificatesService {
             Ok(ListCertificatesResponse {
                 certificates: listing::list(&view, &request, now),
                 warnings,
-                account: account.map(|own| AcmeAccount { key: Default::default(), ..own }),
+                account: account.map(|account| AcmeAccount { key: Default::default(), ..account }),
             })
         });
         let mut reply = listed.await?.into_inner();

@@ -94,11 +94,13 @@ impl Cleaner {
 
     async fn is_unwanted(&self, image: &NodeImage, listed_at: Instant) -> Result<bool, Status> {
         let mut cached = self.cached.lock().await;
-        cached.take_if(|own| own.read_at < listed_at || own.read_at.elapsed() > WANTED_AGE_MAX);
+        cached.take_if(|cached| {
+            cached.read_at < listed_at || cached.read_at.elapsed() > WANTED_AGE_MAX
+        });
         if cached.is_none() {
             *cached = Some(Cached { read_at: Instant::now(), wanted: self.read_wanted().await? });
         }
-        Ok(cached.as_ref().is_some_and(|own| own.wanted.allows_removal(image)))
+        Ok(cached.as_ref().is_some_and(|cached| cached.wanted.allows_removal(image)))
     }
 
     async fn read_wanted(&self) -> Result<Wanted, Status> {

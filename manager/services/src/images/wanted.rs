@@ -51,10 +51,10 @@ impl Wanted {
     /// Whether this is the image of an old task. One that the node has not seen in use counts if
     /// services use its repository.
     pub fn allows_removal(&self, image: &NodeImage) -> bool {
-        let mut own = Wanted::default();
-        image.references.iter().chain([&image.id]).for_each(|name| own.add(name));
-        own.names.is_disjoint(&self.names)
-            && (image.was_used || !own.repositories.is_disjoint(&self.repositories))
+        let mut of_image = Wanted::default();
+        image.references.iter().chain([&image.id]).for_each(|name| of_image.add(name));
+        of_image.names.is_disjoint(&self.names)
+            && (image.was_used || !of_image.repositories.is_disjoint(&self.repositories))
     }
 
     fn add_specs<'s>(&mut self, specs: impl Iterator<Item = &'s ServiceSpec>) {

@@ -93,8 +93,9 @@ impl Moves for MovesService {
         let now = self.clock.now();
         let planned = self.queries.run(move |view| {
             let stays = |id: &ServiceId| {
-                let has_data =
-                    |own: &Arc<Service>| has_data_to_leave(own) && !keeps_its_nodes(&view, own);
+                let has_data = |service: &Arc<Service>| {
+                    has_data_to_leave(service) && !keeps_its_nodes(&view, service)
+                };
                 !leave_data_behind && view.get::<Service>(id).is_some_and(has_data)
             };
             let (staying, services): (Vec<_>, Vec<_>) =

@@ -53,9 +53,9 @@ pub fn gather<'a>(tables: &'a Tables, networks: &[&'a Network]) -> HashMap<&'a s
     }
     for node in tables.all::<Node>() {
         for attachment in node.attachment.iter().chain(&node.attachments) {
-            let Some(own) = used(&mut uses, attachment) else { continue };
-            own.nodes += 1;
-            own.held.extend(addresses(attachment).map(|address| (address, Holder::Node(node))));
+            let Some(usage) = used(&mut uses, attachment) else { continue };
+            usage.nodes += 1;
+            usage.held.extend(addresses(attachment).map(|address| (address, Holder::Node(node))));
         }
     }
     uses
@@ -63,19 +63,21 @@ pub fn gather<'a>(tables: &'a Tables, networks: &[&'a Network]) -> HashMap<&'a s
 
 /// Gateways and reserved addresses.
 fn of_network(network: &Network) -> Use<'_> {
-    let mut own = Use::default();
+    let mut usage = Use::default();
     for config in network.ipam.iter().flat_map(|ipam| &ipam.configs) {
-        own.held.extend(cache::address(&config.gateway).map(|address| (address, Holder::Gateway)));
+        usage
+            .held
+            .extend(cache::address(&config.gateway).map(|address| (address, Holder::Gateway)));
         let reserved = config.reserved.iter();
         let reserved = reserved.filter_map(|(name, text)| Some((name, cache::address(text)?)));
         // Some write the gateway there as well.
         let reserved = reserved.filter(|(_, kept)| cache::address(&config.gateway) != Some(*kept));
-        own.held.extend(reserved.map(|(name, address)| (address, Holder::Reserved(name))));
+        usage.held.extend(reserved.map(|(name, address)| (address, Holder::Reserved(name))));
         let taken = engine_load_balancer_address(config);
-        let taken = taken.filter(|taken| own.held.iter().all(|(address, _)| address != taken));
-        own.held.extend(taken.map(|address| (address, Holder::Engines)));
+        let taken = taken.filter(|taken| usage.held.iter().all(|(address, _)| address != taken));
+        usage.held.extend(taken.map(|address| (address, Holder::Engines)));
     }
-    own
+    usage
 }
 
 fn of_service<'a>(
@@ -90,13 +92,14 @@ fn of_service<'a>(
     named.sort_unstable();
     named.dedup();
     for id in named {
-        if let Some(own) = uses.get_mut(id) {
-            own.services += 1;
+        if let Some(usage) = uses.get_mut(id) {
+            usage.services += 1;
         }
     }
     for ip in service.endpoint.iter().flat_map(|endpoint| &endpoint.virtual_ips) {
-        let Some(own) = uses.get_mut(ip.network_id.as_str()) else { continue };
-        own.held
+        let Some(usage) = uses.get_mut(ip.network_id.as_str()) else { continue };
+        usage
+            .held
             .extend(cache::address(&ip.addr).map(|address| (address, Holder::Service(service))));
     }
 }
@@ -104,8 +107,8 @@ fn of_service<'a>(
 fn of_task<'a>(uses: &mut HashMap<&'a str, Use<'a>>, task: &'a Task) {
     let holds = cache::holds_addresses(task);
     for attachment in task.networks.iter().filter(|_| holds) {
-        let Some(own) = used(uses, attachment) else { continue };
-        own.held.extend(addresses(attachment).map(|address| (address, Holder::Task(task))));
+        let Some(usage) = used(uses, attachment) else { continue };
+        usage.held.extend(addresses(attachment).map(|address| (address, Holder::Task(task))));
     }
     if !is_alive(task) {
         return;
@@ -116,8 +119,8 @@ fn of_task<'a>(uses: &mut HashMap<&'a str, Use<'a>>, task: &'a Task) {
     all.sort_unstable();
     all.dedup();
     for id in all {
-        if let Some(own) = uses.get_mut(id) {
-            own.tasks += 1;
+        if let Some(usage) = uses.get_mut(id) {
+            usage.tasks += 1;
         }
     }
 }

@@ -142,7 +142,7 @@ impl Claims {
         if let Value::Object(mut info) = info
             && info.get("sub") == self.0.get("sub")
         {
-            if self.0.get("email").is_some_and(|own| Some(own) != info.get("email")) {
+            if self.0.get("email").is_some_and(|claimed| Some(claimed) != info.get("email")) {
                 info.retain(|name, _| name != "email_verified" && name != "xms_edov");
             }
             for (name, value) in info {

@@ -102,7 +102,7 @@ impl Providers {
             .published
             .lock()
             .clone()
-            .filter(|own| own.fetched_at.elapsed() < age_max)
+            .filter(|cached| cached.fetched_at.elapsed() < age_max)
     }
 
     /// What the provider has published recently.

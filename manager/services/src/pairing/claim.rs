@@ -73,7 +73,7 @@ fn authorize(
     proof: &[u8],
 ) -> Result<(), ControlError> {
     let is_manager = daemon.role() == NodeRole::Manager && desired_role(daemon) == daemon.role();
-    let certificate = engine.certificate.as_ref().map_or(&[][..], |own| &own.certificate);
+    let certificate = engine.certificate.as_ref().map_or(&[][..], |issued| &issued.certificate);
     if !is_manager && !pairing_proof::is_valid(proof, certificate, &daemon.id, &engine.id) {
         return Err(ControlError::Denied(format!(
             "the proof was not made with the key of node {}",

@@ -88,7 +88,8 @@ async fn reconcile(store: &Store) -> Result<Form, UpdateError<StoreError>> {
 /// The versions of the specs stay the same, so no task becomes outdated.
 async fn translate_services(store: &Store, form: Form) -> Written {
     let services = select(store, |_, service: &Service| form.changes_service(service));
-    let translate = |tx: &mut Tx, id: &str| modify(tx, id, |own| form.apply_to_service(own));
+    let translate =
+        |tx: &mut Tx, id: &str| modify(tx, id, |service| form.apply_to_service(service));
     write(store, &services, translate).await?;
     // Schedulers read the constraints of the task.
     let unassigned: Vec<String> = {

@@ -32,7 +32,7 @@ pub fn warnings(tables: &Tables, data: &DataWarnings<'_>, spec: &ServiceSpec) ->
     found.extend(data.may_lose_data(spec).then(|| warnings::MAY_LOSE_DATA.to_owned()));
     let has_prometheus = || {
         cluster::get(tables)
-            .is_some_and(|own| cluster::label(own, cluster::PROMETHEUS_URL_LABEL).is_some())
+            .is_some_and(|cluster| cluster::label(cluster, cluster::PROMETHEUS_URL_LABEL).is_some())
     };
     if labels::text(spec, labels::AUTOSCALE_QUERY).is_some() && !has_prometheus() {
         found.push("the query for autoscaling needs a Prometheus; set it with 'skep swarm update --prometheus-url'".to_owned());

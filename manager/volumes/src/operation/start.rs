@@ -89,7 +89,7 @@ fn new_tasks<'t>(
     let is_new = |task: &&Task| {
         task.meta
             .and_then(|meta| meta.version)
-            .is_none_or(|own| own.index > operation.since_version)
+            .is_none_or(|version| version.index > operation.since_version)
     };
     tasks_on(tables, &operation.volumes, &operation.to_node_id)
         .filter(is_new)
@@ -132,7 +132,7 @@ fn obstacle(tables: &Tables, operation: &VolumeOperation) -> Option<Obstacle> {
     });
     let (running, waiting): (Vec<_>, Vec<_>) = tasks.partition(|task| is_running(task));
     let has_recovered = |task: &Task| {
-        running.iter().any(|own| (&own.service_id, own.slot) == (&task.service_id, task.slot))
+        running.iter().any(|other| (&other.service_id, other.slot) == (&task.service_id, task.slot))
     };
     let failed = new_tasks(tables, operation)
         .filter(|task| ended_by_itself(task) && !is_of_job(task) && !has_recovered(task));

@@ -135,8 +135,8 @@ pub fn with_companions(tables: &Tables, names: &[String], node_id: &str) -> Vec<
     users.retain(|user| user.may_be_on(node_id));
     while let Some(index) = users.iter().position(|user| all.iter().any(|name| user.mounts(name))) {
         let user = users.swap_remove(index);
-        let own = user.volumes.iter().map(|volume| volume.name.clone());
-        all.extend(own.filter(|name| needs(tables, &user, name, node_id)));
+        let mounted = user.volumes.iter().map(|volume| volume.name.clone());
+        all.extend(mounted.filter(|name| needs(tables, &user, name, node_id)));
     }
     all.into_iter().collect()
 }

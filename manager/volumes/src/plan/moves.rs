@@ -102,7 +102,7 @@ impl Volumes {
             let sizes = incoming(node).into_iter().map(|other| other.size_bytes);
             let free = sizes.fold(disk.map_or(0, |disk| disk.free_bytes), u64::saturating_sub);
             let is_suitable = check_reachable(&samples, node).is_ok()
-                && constraints.iter().all(|own| own.matches(node));
+                && constraints.iter().all(|constraint| constraint.matches(node));
             (!is_suitable, Reverse(free), names::hostname(node))
         });
         nodes.iter().take(TARGETS_MAX).map(|node| node.id.clone()).collect()
@@ -138,8 +138,8 @@ fn of_node(tables: &Tables, node_id: &str) -> Result<Vec<VolumeOperation>> {
     }
     for user in users::all(tables).iter().filter(|user| user.is_active() && user.may_be_on(node_id))
     {
-        let own = user.volumes.iter().map(|volume| volume.name.clone());
-        names.extend(own.filter(|name| needs(tables, user, name, node_id)));
+        let mounted = user.volumes.iter().map(|volume| volume.name.clone());
+        names.extend(mounted.filter(|name| needs(tables, user, name, node_id)));
     }
     let mut groups = Vec::new();
     while let Some(name) = names.pop_first() {

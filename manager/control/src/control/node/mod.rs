@@ -48,15 +48,15 @@ pub(super) async fn list(
     let group = control.shared.group.clone();
     let found = move |tables: &Tables| {
         let filter = common_filter!(request.filters)?;
-        let own = request.filters.clone().unwrap_or_default();
-        bounded(own.node_labels.len(), "node labels")?;
-        bounded(own.memberships.len(), "memberships")?;
-        bounded(own.roles.len(), "roles")?;
+        let node_filters = request.filters.clone().unwrap_or_default();
+        bounded(node_filters.node_labels.len(), "node labels")?;
+        bounded(node_filters.memberships.len(), "memberships")?;
+        bounded(node_filters.roles.len(), "roles")?;
         let nodes = filter.list::<Node>(tables, engine_labels, |node| {
             let membership = node.spec.as_ref().map_or(0, |spec| spec.membership);
-            any_or_empty(&own.roles, &node.role)
-                && any_or_empty(&own.memberships, &membership)
-                && labels_match(&own.node_labels, own_labels(node))
+            any_or_empty(&node_filters.roles, &node.role)
+                && any_or_empty(&node_filters.memberships, &membership)
+                && labels_match(&node_filters.node_labels, own_labels(node))
         });
         let members = members(&*group);
         Ok(nodes.into_iter().map(|node| with_status(node, &members)).collect())

@@ -19,7 +19,7 @@ pub(super) fn free(tables: &Tables, spec: &ServiceSpec, id: &str) -> Result<(), 
     }
     for other in tables.all::<Service>().filter(|other| other.id != id) {
         for port in ports::held(other) {
-            if !asked.get(&ports::key(port)).is_some_and(|own| ports::conflict(own, port)) {
+            if !asked.get(&ports::key(port)).is_some_and(|asked| ports::conflict(asked, port)) {
                 continue;
             }
             let how = match port.publish_mode() {

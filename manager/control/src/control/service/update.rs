@@ -173,7 +173,7 @@ fn check_not_withdrawn(tables: &Tables, old: &Service, new: &Service) -> Result<
 }
 
 /// What the control loops cannot follow, since they see only the present spec.
-fn allowed(own: &ServiceSpec, given: &ServiceSpec) -> Result<(), ControlError> {
+fn allowed(stored: &ServiceSpec, given: &ServiceSpec) -> Result<(), ControlError> {
     let task_networks = |spec: &ServiceSpec| {
         spec.task.as_ref().map(|task| task.networks.clone()).unwrap_or_default()
     };
@@ -182,19 +182,19 @@ fn allowed(own: &ServiceSpec, given: &ServiceSpec) -> Result<(), ControlError> {
     // Moving the networks from the old field to the task's is the one change that the old field may
     // see.
     if !given.networks.is_empty()
-        && given.networks != own.networks
-        && task_networks(given) == task_networks(own)
+        && given.networks != stored.networks
+        && task_networks(given) == task_networks(stored)
     {
         return Err(ControlError::unsupported(
             "changing network in service is not supported: name the networks in the task's spec instead",
         ));
     }
-    if own.mode.as_ref().map(mem::discriminant) != given.mode.as_ref().map(mem::discriminant) {
+    if stored.mode.as_ref().map(mem::discriminant) != given.mode.as_ref().map(mem::discriminant) {
         return Err(ControlError::unsupported(
             "service mode change is not allowed: remove the service and create it in the other mode",
         ));
     }
-    if name(own) != name(given) {
+    if name(stored) != name(given) {
         return Err(ControlError::unsupported("renaming services is not supported"));
     }
     Ok(())

@@ -63,7 +63,7 @@ impl DefaultPort {
 
     fn is_free(&self, tables: &Tables) -> bool {
         let own = tables.get::<Node>(&self.security.identity().node_id);
-        let engine = own.and_then(|own| tables.get_text::<Node>(partner_id(own)?));
+        let engine = own.and_then(|daemon| tables.get_text::<Node>(partner_id(daemon)?));
         raft_timing::is_fast(tables)
             && engine.is_some_and(|engine| {
                 engine.role() == NodeRole::Worker && desired_role(engine) == NodeRole::Worker

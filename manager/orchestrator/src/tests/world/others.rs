@@ -72,9 +72,9 @@ impl World {
                         let most = most.map_or(0, |placement| placement.max_replicas);
                         let here = |node: &str| {
                             let tasks = view.find::<Task>(By::Node(node.parse().unwrap()));
-                            let own =
+                            let counts =
                                 |t: &&Arc<Task>| t.service_id == task.service_id && is_wanted(t);
-                            tasks.filter(own).count() as u64
+                            tasks.filter(counts).count() as u64
                         };
                         let free = |(node, _): &(&String, _)| most == 0 || here(node) < most;
                         // A planned node comes first, as with the scheduler.

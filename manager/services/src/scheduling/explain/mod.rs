@@ -123,7 +123,8 @@ impl Explained<'_> {
         }
         if predecessor(task).is_some() && is_alive(task) {
             reason.text.push_str("; the old task keeps running meanwhile");
-            let name = task.service_annotations.as_ref().map_or("", |own| &own.name);
+            let name =
+                task.service_annotations.as_ref().map_or("", |annotations| &annotations.name);
             reason.hints.push(format!("to undo the update, run `skep service rollback {name}`"));
         }
         TaskExplanation {

@@ -28,8 +28,9 @@ impl World {
             for node in ["node1", "node2"] {
                 let usage =
                     Some(ResourceUsage { nano_cpus: (cpus * 1e9) as u64, ..Default::default() });
-                let own = self.running("web").into_iter().filter(|task| task.node_id == node);
-                let tasks = own.map(|task| TaskUsage { task_id: task.id.clone(), usage }).collect();
+                let on_node = self.running("web").into_iter().filter(|task| task.node_id == node);
+                let tasks =
+                    on_node.map(|task| TaskUsage { task_id: task.id.clone(), usage }).collect();
                 self.reports.put(reporter(node).into(), NodeReport { tasks, ..Default::default() });
             }
             pass(5).await;

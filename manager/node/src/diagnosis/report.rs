@@ -70,7 +70,9 @@ pub struct ManagerParts {
 impl Reporter {
     /// The daemon's node id; empty outside of a swarm.
     pub fn node_id(&self) -> String {
-        self.node.as_ref().map_or(String::new(), |(own, _)| own.identity().node_id.to_string())
+        self.node
+            .as_ref()
+            .map_or(String::new(), |(security, _)| security.identity().node_id.to_string())
     }
 
     /// Looks at the machine and tries the ports of the other managers. Takes two seconds at most.
@@ -91,7 +93,11 @@ impl Reporter {
             connections,
             socket_mounts,
             is_engine_manager,
-            engine_problem: self.engine.get().and_then(|own| own.problem()).unwrap_or_default(),
+            engine_problem: self
+                .engine
+                .get()
+                .and_then(|engine| engine.problem())
+                .unwrap_or_default(),
             log: recent::newest(request.log_bytes_max as usize),
             failures: failures::current(),
             backups: Some(BackupSchedule {

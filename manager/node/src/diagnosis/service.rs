@@ -70,7 +70,10 @@ impl Diagnosis for DiagnosisService {
         let list = |facts: &Facts<'_>| {
             let tables = facts.tables?;
             Some(
-                tables.all::<Service>().map(|own| service_health(tables, own, facts.now)).collect(),
+                tables
+                    .all::<Service>()
+                    .map(|service| service_health(tables, service, facts.now))
+                    .collect(),
             )
         };
         let services = self.decide(Vec::new(), list).await?;

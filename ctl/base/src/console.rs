@@ -9,9 +9,20 @@ use std::{
     cell::RefCell,
     collections::BTreeMap,
     io::{self, IsTerminal as _, Write},
+    sync::{LazyLock, Once, mpsc},
 };
 
 use bytes::Bytes;
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    sync::watch,
+};
+
+/// The exit code that shells report for a process that Ctrl-C has ended.
+const EXIT_INTERRUPTED: i32 = 130;
+
+/// Whether Ctrl-C was pressed. Each caller of [`interrupted`] has a receiver.
+static INTERRUPTED: LazyLock<watch::Sender<bool>> = LazyLock::new(watch::Sender::default);
 
 /// Like `std::eprint!`, but [`capture`] collects the text.
 #[macro_export]
@@ -118,12 +129,42 @@ pub fn print_error(text: &str) {
     let _ = Stream::Err.write_all(text.as_bytes());
 }
 
-/// Resolves at Ctrl-C. Never resolves in a captured command, because a signal handler would keep
-/// Ctrl-C from ending the dashboard.
+/// Resolves at Ctrl-C, and from then on at once. Never resolves in a captured command, because a
+/// signal handler would keep Ctrl-C from ending the dashboard.
 pub async fn interrupted() {
-    if is_captured() || tokio::signal::ctrl_c().await.is_err() {
-        std::future::pending().await
+    static HANDLER: Once = Once::new();
+    if is_captured() {
+        return std::future::pending().await;
     }
+    let mut pressed = INTERRUPTED.subscribe();
+    HANDLER.call_once(|| {
+        let (installed, is_installed) = mpsc::channel();
+        // Without the thread or the handler, Ctrl-C still ends the process.
+        let _ = std::thread::Builder::new().spawn(move || handle_ctrl_c(installed));
+        let _ = is_installed.recv();
+    });
+    // The sender is static, so it is never dropped.
+    let _ = pressed.wait_for(|is_pressed| *is_pressed).await;
+}
+
+/// Whether Ctrl-C has ended a wait.
+pub fn was_interrupted() -> bool {
+    *INTERRUPTED.borrow()
+}
+
+/// A handler cannot be removed, so this one ends the process when nobody waits for Ctrl-C. It has
+/// its own thread, because a prompt blocks that of the command.
+fn handle_ctrl_c(installed: mpsc::Sender<()>) -> io::Result<()> {
+    tokio::runtime::Builder::new_current_thread().enable_io().build()?.block_on(async {
+        let mut signals = signal(SignalKind::interrupt())?;
+        drop(installed);
+        while signals.recv().await.is_some() {
+            if was_interrupted() || INTERRUPTED.send(true).is_err() {
+                std::process::exit(EXIT_INTERRUPTED);
+            }
+        }
+        Ok(())
+    })
 }
 
 #[cfg(test)]

@@ -2,7 +2,8 @@
 //!
 //! `target` chooses the daemon, and `connect` and `remote` connect to it. `objects`, `resolve` and
 //! `stored` find objects. `output`, `fields` and `page` print them; their JSON is made in the crate
-//! `skep-shapes`. `errors` has the error type of all commands and the exit codes.
+//! `skep-shapes`. `errors` has the error type of all commands and the exit codes. `wait` is how
+//! all of them wait.
 
 #![forbid(unsafe_code)]
 
@@ -28,3 +29,4 @@ pub mod resolve;
 pub mod session;
 pub mod stored;
 pub mod target;
+pub mod wait;

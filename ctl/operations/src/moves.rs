@@ -16,9 +16,7 @@ use skep_proto::{
     skep::{DeadlineAction, ListMovesRequest, ListMovesResponse, NodeDrain, TaskMove},
     swarmkit::{Node, Service},
 };
-use tokio::time::{Instant, sleep};
-
-use crate::wait::{SILENCE_MAX, TICK, is_transient};
+use tokio::time::Instant;
 
 /// The answer only adds details to other output, so the timeout is short.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -76,7 +74,7 @@ fn name(task: &TaskMove) -> String {
     }
 }
 
-/// Asks for moves again and again, and shows on standard error what they wait for.
+/// Lists moves for a wait, and shows on standard error what they wait for.
 pub struct MoveProgress<'c> {
     connection: &'c Connection,
     request: ListMovesRequest,
@@ -84,7 +82,6 @@ pub struct MoveProgress<'c> {
     /// The lines that were printed already.
     shown: BTreeSet<String>,
     left: u64,
-    asked_before: bool,
     /// The fewest moves that were left, and since when.
     moves_min: u64,
     progress_at: Instant,
@@ -99,7 +96,6 @@ impl<'c> MoveProgress<'c> {
             quiet,
             shown,
             left: 0,
-            asked_before: false,
             moves_min: u64::MAX,
             progress_at: Instant::now(),
         }
@@ -135,23 +131,11 @@ impl<'c> MoveProgress<'c> {
         ))
     }
 
-    /// Returns the state of the moves. Every call after the first waits for one tick. Retries while
-    /// the leader changes.
-    pub async fn next(&mut self) -> Result<ListMovesResponse, Failure> {
-        if std::mem::replace(&mut self.asked_before, true) {
-            sleep(TICK).await;
-        }
-        let lost_after = Instant::now() + SILENCE_MAX;
-        loop {
-            let request = self.connection.request(self.request.clone());
-            match self.connection.moves().list_moves(request).await {
-                Ok(reply) => return Ok(reply.into_inner()),
-                Err(status) if is_transient(&status) && Instant::now() < lost_after => {
-                    sleep(TICK).await;
-                }
-                Err(status) => return Err(Failure::call("follow the moves")(status)),
-            }
-        }
+    /// Returns the state of the moves.
+    pub async fn list(&self) -> Result<ListMovesResponse, Failure> {
+        let request = self.connection.request(self.request.clone());
+        let reply = self.connection.moves().list_moves(request).await;
+        Ok(reply.map_err(Failure::call("follow the moves"))?.into_inner())
     }
 
     /// Shows how many tasks are left, and what some of them wait for, as far as that is new.

@@ -13,16 +13,13 @@ use skep_ctl_base::{
     errors::{Failure, advice, state_hint},
     output::{Format, InspectOptions, Output},
     target::Target,
+    wait::{Messages, Progress, Wait},
 };
 use skep_ctl_operations::cluster::cluster;
 use skep_proto::skep::{DaemonState, GetStatusRequest, GetStatusResponse, GossipPort};
 use skep_shapes::time::timestamp;
-use tokio::time::{Instant, sleep};
 
 use crate::network::shortages;
-
-/// How often a daemon that is not ready is asked again.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Show the state of the daemon
 #[derive(Debug, clap::Args)]
@@ -84,25 +81,33 @@ async fn ready(
     timeout: Duration,
     limit: Duration,
 ) -> Result<GetStatusResponse, Failure> {
-    let deadline = Instant::now() + limit;
-    loop {
-        let left = deadline.saturating_duration_since(Instant::now()).max(POLL_INTERVAL);
-        let call_limit = timeout.min(left);
-        let hint = match ask(target, call_limit).await {
-            Ok(status) if is_active_worker(&status) => return Ok(status),
+    let mut hint = "the daemon does not respond; check its log, or restart it".to_owned();
+    // Here every error means "not ready yet", for as long as the user has asked.
+    let poll = async || {
+        match ask(target, timeout).await {
+            Ok(status) if is_active_worker(&status) => return Ok(Progress::Done(status)),
             Ok(status) => match state_hint(&status) {
-                None if can_be_read(target, call_limit).await => return Ok(status),
-                None => "the swarm has no leader or no quorum, see 'skep raft status'".into(),
-                Some(hint) => hint,
+                Some(state) => hint = state,
+                None => {
+                    // Set first, because the timeout may expire during the call.
+                    hint = "the swarm has no leader or no quorum, see 'skep raft status'".into();
+                    if can_be_read(target, timeout).await {
+                        return Ok(Progress::Done(status));
+                    }
+                }
             },
-            Err(failure) => failure.to_string(),
-        };
-        if Instant::now() >= deadline {
-            let what = "the daemon did not become ready".into();
-            return Err(Failure::NotConverged { what, limit, hint });
+            Err(failure) => hint = failure.to_string(),
         }
-        sleep(POLL_INTERVAL).await;
-    }
+        Ok(Progress::Running(String::new()))
+    };
+    let ready = Wait::new(Some(limit), true).poll(poll).await;
+    ready.map_err(|stop| {
+        stop.into_failure(Messages {
+            timed_out: "the daemon did not become ready".into(),
+            interrupted: format!("interrupted; {hint}"),
+            hint,
+        })
+    })
 }
 
 fn is_active_worker(status: &GetStatusResponse) -> bool {

@@ -15,3 +15,4 @@ mod skepd;
 mod stack;
 mod support_bundle;
 mod users;
+mod waits;

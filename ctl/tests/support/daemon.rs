@@ -8,8 +8,10 @@ use std::{
     thread,
 };
 
+use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture, stream};
-use http::{Request, Response};
+use http::{HeaderMap, HeaderValue, Request, Response};
+use http_body_util::{BodyExt as _, Full};
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo},
@@ -113,6 +115,9 @@ fn answer(request: Request<Body>, world: Shared) -> BoxFuture<'static, Response<
     if let Some(status) = world.lock().unwrap().refusal(&method) {
         return ready(status.into_http()).boxed();
     }
+    if let Some(answer) = world.lock().unwrap().next_answer(&method) {
+        return ready(answer.map_or_else(Status::into_http, |reply| encoded(&reply))).boxed();
+    }
     macro_rules! methods {
         ($($name:literal => $handler:path),* $(,)?) => {
             match method.as_str() {
@@ -175,6 +180,14 @@ fn answer(request: Request<Body>, world: Shared) -> BoxFuture<'static, Response<
         "UpdateResource" => world::update_resource,
         "RemoveResource" => world::remove_resource,
     }
+}
+
+/// The successful response with this encoded message.
+fn encoded(reply: &[u8]) -> Response<Body> {
+    let length = u32::try_from(reply.len()).unwrap().to_be_bytes();
+    let frame = Bytes::from([&[0][..], &length, reply].concat());
+    let trailers = HeaderMap::from_iter([(Status::GRPC_STATUS, HeaderValue::from(0))]);
+    Response::new(Body::new(Full::new(frame).with_trailers(ready(Some(Ok(trailers))))))
 }
 
 fn unary<Q, A>(

@@ -15,6 +15,7 @@ mod network;
 mod node;
 mod objects;
 mod options;
+mod outages;
 mod raft;
 mod reach;
 mod service;

@@ -1,14 +1,13 @@
 //! The state of a service, read once and then kept up to date by a watch.
 //!
 //! The manager at the socket serves the watch, so a change of leader does not end it. When it ends
-//! anyway (the daemon restarted, or the client was too slow), it is reopened and everything is read
-//! again.
+//! anyway (the daemon restarted, or the client was too slow), the next call reopens it and reads
+//! everything again.
 
 use std::{collections::HashMap, time::Duration};
 
 use skep_ctl_base::{
     connect::Connection,
-    errors::Failure,
     objects::{Selection, Stored as _},
 };
 use skep_deployer::convergence::{Observed, Operation, Progress, assess};
@@ -17,8 +16,8 @@ use skep_proto::swarmkit::{
     WatchRequest, list_tasks_request::Filters, object::Object as Of, select_by::By,
     service_spec::Mode, watch_message::Event, watch_request::WatchEntry,
 };
-use tokio::time::{Instant, sleep, timeout_at};
-use tonic::{Code, Status, Streaming};
+use tokio::time::{Instant, timeout_at};
+use tonic::{Status, Streaming};
 
 use crate::task;
 
@@ -28,10 +27,6 @@ const EVERY_ACTION: i32 = WatchActionKind::WatchActionCreate as i32
     | WatchActionKind::WatchActionRemove as i32;
 /// Changes that follow one another within this time are looked at together.
 const TOGETHER: Duration = Duration::from_millis(100);
-/// Pause before the daemon is asked again after it could not answer.
-const AGAIN: Duration = Duration::from_millis(500);
-/// Timeout for a response: longer than an election and than the restart of a daemon.
-pub const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// The last known state of a service.
 #[derive(Debug, Default)]
@@ -48,11 +43,10 @@ struct ServiceState {
 pub struct ServiceWatcher {
     connection: Connection,
     service_id: String,
-    /// `None` until the first call of [`ServiceWatcher::changed`].
+    /// `None` until the first call of [`ServiceWatcher::refresh`].
     state: Option<ServiceState>,
     nodes: HashMap<String, Node>,
     stream: Option<Streaming<WatchMessage>>,
-    lost_at: Option<Instant>,
     /// Whether the desired number of tasks may have changed.
     recount: bool,
 }
@@ -66,7 +60,6 @@ impl ServiceWatcher {
             state: None,
             nodes: HashMap::new(),
             stream: None,
-            lost_at: None,
             recount: false,
         }
     }
@@ -88,50 +81,38 @@ impl ServiceWatcher {
         Some(assess(&observed, operation))
     }
 
-    /// Waits until the state has changed. Dropping the future loses no change.
-    pub async fn changed(&mut self) -> Result<(), Failure> {
-        loop {
-            let moved_on = match &mut self.stream {
-                None => self.open().await,
-                // Left from a call that was dropped.
-                Some(_) if self.recount => Ok(()),
-                Some(_) => self.some_messages().await,
-            };
-            let counted = match moved_on {
-                Ok(()) if self.recount => self.count().await,
-                moved_on => moved_on,
-            };
-            let Err(status) = counted else {
-                self.lost_at = None;
-                return Ok(());
-            };
-            self.stream = None;
-            let lost_at = *self.lost_at.get_or_insert_with(Instant::now);
-            if !is_transient(&status) || lost_at.elapsed() > SILENCE_MAX {
-                return Err(Failure::call("follow the service")(status));
+    /// Waits until the state has changed, but not beyond `until`. After an error the state is
+    /// outdated, until a call succeeds.
+    pub async fn refresh(&mut self, until: Instant) -> Result<(), Status> {
+        // An error drops the stream.
+        let stream = match self.stream.take() {
+            None => self.open().await?,
+            Some(mut stream) => {
+                self.read_changes(&mut stream, until).await?;
+                stream
             }
-            sleep(AGAIN).await;
+        };
+        if self.recount {
+            self.count().await?;
         }
+        self.stream = Some(stream);
+        Ok(())
     }
 
-    /// Takes at least one message, and what follows at once.
-    async fn some_messages(&mut self) -> Result<(), Status> {
-        let mut until = None;
-        loop {
-            let Some(stream) = &mut self.stream else { return Ok(()) };
-            let message = match until {
-                None => stream.message().await,
-                Some(until) => match timeout_at(until, stream.message()).await {
-                    Ok(message) => message,
-                    Err(_) => return Ok(()),
-                },
-            };
+    /// Takes the first message that arrives before `until`, and what follows at once.
+    async fn read_changes(
+        &mut self,
+        stream: &mut Streaming<WatchMessage>,
+        mut until: Instant,
+    ) -> Result<(), Status> {
+        while let Ok(message) = timeout_at(until, stream.message()).await {
             let message = message?.ok_or_else(|| Status::unavailable("the stream ended"))?;
             for event in message.events {
                 self.recount |= self.take(event);
             }
-            until.get_or_insert_with(|| Instant::now() + TOGETHER);
+            until = until.min(Instant::now() + TOGETHER);
         }
+        Ok(())
     }
 
     /// Takes a change over. Says whether the managers may want another number of tasks now.
@@ -141,7 +122,7 @@ impl ServiceWatcher {
         match event.object.and_then(|object| object.object) {
             Some(Of::Node(node)) => {
                 let (id, meta) = (node.id.clone(), node.meta);
-                take_over(&mut self.nodes, id, node, removed, |own| is_older(&meta, &own.meta));
+                take_over(&mut self.nodes, id, node, removed, |known| is_older(&meta, &known.meta));
                 state.is_per_node()
             }
             Some(Of::Service(service)) if service.id == self.service_id => {
@@ -169,7 +150,7 @@ impl ServiceWatcher {
     }
 
     /// Opens the watch first and reads then, so that nothing falls between the two.
-    async fn open(&mut self) -> Result<(), Status> {
+    async fn open(&mut self) -> Result<Streaming<WatchMessage>, Status> {
         let id = &self.service_id;
         let request =
             WatchRequest { entries: entries(id), resume_from: None, include_old_object: false };
@@ -191,8 +172,7 @@ impl ServiceWatcher {
         let tasks = tasks.into_iter().map(|task| (task.id.clone(), task)).collect();
         self.state = Some(ServiceState { service, tasks, desired: 0 });
         self.recount = true;
-        self.stream = Some(stream);
-        Ok(())
+        Ok(stream)
     }
 }
 
@@ -215,7 +195,7 @@ impl ServiceState {
     fn take_service(&mut self, service: Service, removed: bool) -> bool {
         if removed {
             self.service = None;
-        } else if self.service.as_ref().is_none_or(|own| !is_older(&service.meta, &own.meta)) {
+        } else if self.service.as_ref().is_none_or(|known| !is_older(&service.meta, &known.meta)) {
             self.service = Some(service);
         }
         self.is_per_node()
@@ -223,7 +203,7 @@ impl ServiceState {
 
     fn take_task(&mut self, task: Task, removed: bool) {
         let (id, meta) = (task.id.clone(), task.meta);
-        take_over(&mut self.tasks, id, task, removed, |own| is_older(&meta, &own.meta));
+        take_over(&mut self.tasks, id, task, removed, |known| is_older(&meta, &known.meta));
     }
 
     /// Whether the number of tasks follows from the nodes.
@@ -244,7 +224,7 @@ fn take_over<T>(
 ) {
     if removed {
         known.remove(&id);
-    } else if known.get(&id).is_none_or(|own| !is_outdated(own)) {
+    } else if known.get(&id).is_none_or(|current| !is_outdated(current)) {
         known.insert(id, object);
     }
 }
@@ -252,23 +232,6 @@ fn take_over<T>(
 fn is_older(one: &Option<Meta>, other: &Option<Meta>) -> bool {
     let version = |meta: &Option<Meta>| meta.and_then(|m| m.version).unwrap_or_default().index;
     version(one) < version(other)
-}
-
-/// Whether a retry may succeed: there is no leader, the daemon is restarting, or the client read
-/// too slowly.
-pub fn is_transient(status: &Status) -> bool {
-    matches!(
-        status.code(),
-        Code::Unavailable
-            | Code::Aborted
-            | Code::Unknown
-            | Code::Cancelled
-            | Code::DeadlineExceeded
-            | Code::Internal
-            | Code::FailedPrecondition
-            | Code::OutOfRange
-            | Code::ResourceExhausted
-    )
 }
 
 #[cfg(test)]

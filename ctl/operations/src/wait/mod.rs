@@ -9,23 +9,25 @@ mod follow;
 
 pub use skep_deployer::convergence::Operation;
 
-pub use self::{
-    display::Display,
-    follow::{SILENCE_MAX, is_transient},
-};
+pub use self::display::Display;
 
 use std::time::Duration;
 
-use skep_ctl_base::{connect::Connection, errors::Failure, objects::Stored as _};
+use skep_ctl_base::{
+    connect::Connection,
+    errors::Failure,
+    objects::Stored as _,
+    wait::{Messages, Progress, Wait},
+};
 use skep_deployer::convergence::{Convergence, Stability};
 use skep_input::duration::duration;
 use skep_proto::swarmkit::Service;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use self::{deadline::Deadline, follow::ServiceWatcher};
 
 /// How often the display is brought up to date when nothing happens: it counts seconds.
-pub(crate) const TICK: Duration = Duration::from_secs(1);
+const TICK: Duration = Duration::from_secs(1);
 
 /// The options of waiting.
 #[derive(Clone, Debug, clap::Args)]
@@ -42,9 +44,14 @@ pub struct WaitOptions {
 }
 
 impl WaitOptions {
-    /// Waits as long as the service makes progress.
-    pub fn until_converged(quiet: bool) -> WaitOptions {
-        WaitOptions { detach: None, quiet, wait: None }
+    /// For a command that has no `--detach`.
+    pub fn attached(wait: Option<Duration>, quiet: bool) -> WaitOptions {
+        WaitOptions { detach: None, quiet, wait }
+    }
+
+    /// Starts a wait with these options.
+    pub fn start(&self) -> Wait {
+        Wait::new(self.wait, self.quiet)
     }
 
     /// Whether the command ends without waiting.
@@ -87,68 +94,60 @@ impl WaitOptions {
     ) -> Result<(), Failure> {
         let name = service.name();
         let unfinished = |what: String| Failure::Unfinished { name: name.to_owned(), what };
-        let started = Instant::now();
-        let deadline = self.wait.map(|limit| started + limit);
         let mut watcher = ServiceWatcher::new(connection.clone(), &service.id);
         let mut stability = Stability::default();
-        let mut default_deadline = Deadline::new(started);
-        loop {
+        let mut default_deadline = Deadline::new(Instant::now());
+        let poll = async || {
             let now = Instant::now();
-            if let Some(progress) = watcher.progress(operation) {
-                let left = stability.left(&progress.convergence, now);
-                match (&progress.convergence, left) {
-                    (Convergence::Failed(why), _) => {
-                        display.show(&progress, None, now);
-                        return Err(unfinished(why.clone()));
-                    }
-                    (Convergence::Stuck(why), Some(Duration::ZERO)) => {
-                        display.show(&progress, None, now);
-                        return Err(unfinished(why.clone()));
-                    }
-                    (Convergence::Converged { .. }, Some(Duration::ZERO)) => {
-                        display.converged(&progress, &format!("service {name}"), now);
-                        if progress.has_no_nodes {
-                            eprintln!(
-                                "Warning: service {name} has no tasks, because no node is suitable; \
-                                 see 'skep service explain {name}'"
-                            );
-                        }
-                        return Ok(());
-                    }
-                    (Convergence::AwaitsPromotion, _) => {
-                        display.show(&progress, None, now);
-                        display.end();
+            let next = stability.over_at(now).map_or(now + TICK, |over| over.min(now + TICK));
+            if let Err(status) = watcher.refresh(next).await {
+                display.end();
+                return Err(Failure::call("follow the service")(status));
+            }
+            let Some(progress) = watcher.progress(operation) else {
+                return Ok(Progress::Streaming);
+            };
+            let now = Instant::now();
+            match (&progress.convergence, stability.left(&progress.convergence, now)) {
+                (Convergence::Failed(why), _) | (Convergence::Stuck(why), Some(Duration::ZERO)) => {
+                    display.show(&progress, None, now);
+                    return Err(unfinished(why.clone()));
+                }
+                (Convergence::Converged { .. }, Some(Duration::ZERO)) => {
+                    display.converged(&progress, &format!("service {name}"), now);
+                    if progress.has_no_nodes {
                         eprintln!(
-                            "The update holds: 'skep service promote {name}' continues it, and 'skep service abort {name}' goes back."
+                            "Warning: service {name} has no tasks, because no node is suitable; \
+                             see 'skep service explain {name}'"
                         );
-                        return Ok(());
                     }
-                    (Convergence::Converged { .. }, left) => display.show(&progress, left, now),
-                    _ => display.show(&progress, None, now),
+                    return Ok(Progress::Done(()));
                 }
-                if self.wait.is_none()
-                    && let Some(service) = watcher.service()
-                    && let Some(why) = default_deadline.check(service, &progress, now)
-                {
-                    return Err(unfinished(format!("{why}; the managers keep trying")));
+                (Convergence::AwaitsPromotion, _) => {
+                    display.show(&progress, None, now);
+                    display.end();
+                    eprintln!(
+                        "The update holds: 'skep service promote {name}' continues it, and 'skep service abort {name}' goes back."
+                    );
+                    return Ok(Progress::Done(()));
                 }
+                (Convergence::Converged { .. }, left) => display.show(&progress, left, now),
+                _ => display.show(&progress, None, now),
             }
-            if deadline.is_some_and(|deadline| deadline <= now) {
-                return Err(Failure::NotConverged {
-                    what: format!("service {name} did not converge"),
-                    limit: self.wait.unwrap_or_default(),
-                    hint: format!("still in progress, see 'skep service ps {name}'"),
-                });
+            if self.wait.is_none()
+                && let Some(service) = watcher.service()
+                && let Some(why) = default_deadline.check(service, &progress, now)
+            {
+                return Err(unfinished(format!("{why}; the managers keep trying")));
             }
-            let next = [Some(now + TICK), deadline, stability.over_at(now)];
-            let next = next.into_iter().flatten().min().unwrap_or(now + TICK);
-            tokio::select! {
-                changed = watcher.changed() => changed?,
-                () = sleep_until(next) => {}
-                () = skep_ctl_base::console::interrupted() => {
-                    return Err(unfinished("interrupted; the service may still converge".into()));
-                }
-            }
-        }
+            Ok(Progress::Streaming)
+        };
+        let messages = Messages {
+            timed_out: format!("service {name} did not converge"),
+            hint: format!("still in progress, see 'skep service ps {name}'"),
+            interrupted: unfinished("interrupted; the service may still converge".into())
+                .to_string(),
+        };
+        self.start().until(messages, poll).await
     }
 }

@@ -8,7 +8,7 @@ mod renew;
 pub(crate) mod report;
 mod show;
 
-use std::{convert::Infallible, time::Duration};
+use std::convert::Infallible;
 
 use skep_ctl_base::{
     connect::Connection,
@@ -18,8 +18,6 @@ use skep_ctl_base::{
 use skep_proto::skep::{ListCertificatesRequest, ListCertificatesResponse};
 
 pub(crate) use self::account::AccountOptions;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {

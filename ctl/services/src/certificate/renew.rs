@@ -6,14 +6,15 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
     session::Session,
     stored::all_done,
+    wait::{Messages, Progress, Stop, Wait},
 };
+use skep_input::duration::duration;
 use skep_proto::skep::{
     CertificateSource as Source, CertificateSummary, RenewCertificateRequest,
     certificate_summary::Status,
 };
-use tokio::time::{Instant, sleep};
 
-use super::{POLL_INTERVAL, list, named};
+use super::{list, named};
 
 /// Without any result for this long, the command stops waiting.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);
@@ -23,6 +24,7 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);
 /// Skep renews certificates by itself. Use this after you have corrected the cause of a failure.
 /// If you name an uploaded certificate, an ordered one replaces it.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  skep certificate renew shop.example.org")]
 pub struct Renew {
     /// All names that are in use, except those with uploaded certificates
     #[arg(long, conflicts_with = "names")]
@@ -30,6 +32,9 @@ pub struct Renew {
     /// Do not wait for the orders
     #[arg(short, long)]
     detach: bool,
+    /// Timeout for the orders; exit code 3 on timeout [default: 2m without a result]
+    #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "detach")]
+    wait: Option<Duration>,
     /// Host names
     #[arg(required_unless_present = "all", value_parser = super::name_argument)]
     names: Vec<String>,
@@ -38,8 +43,8 @@ pub struct Renew {
 impl Renew {
     pub(super) async fn run(self, mut session: Session) -> Result<(), Failure> {
         let mut before = list(&session.connection, named(&self.names)).await?.certificates;
-        before.retain(|own| {
-            !self.all || own.source() != Source::Uploaded && own.status() != Status::Unused
+        before.retain(|summary| {
+            !self.all || summary.source() != Source::Uploaded && summary.status() != Status::Unused
         });
         let (mut failures, mut open) =
             (super::show::missing(&self.names, &before), BTreeMap::new());
@@ -59,41 +64,66 @@ impl Renew {
                 Err(status) => failures.push(Failure::call(format!("renew {name}"))(status)),
             }
         }
-        failures.extend(wait(&mut session, open).await?);
+        let wait = Wait::new(self.wait, false).with_default_timeout(PROGRESS_TIMEOUT);
+        failures.extend(follow(&mut session, open, wait).await?);
         all_done(failures)
     }
 }
 
-async fn wait(
+/// Prints each of the `open` names when it is renewed, and returns the failures of the others.
+async fn follow(
     session: &mut Session,
     mut open: BTreeMap<String, CertificateSummary>,
+    mut wait: Wait,
 ) -> Result<Vec<Failure>, Failure> {
-    let (mut failures, mut progress_at) = (Vec::new(), Instant::now());
-    while !open.is_empty() && progress_at.elapsed() < PROGRESS_TIMEOUT {
-        sleep(POLL_INTERVAL).await;
-        // The orders continue through a change of leader.
-        let current = list(&session.connection, Default::default()).await.unwrap_or_default();
-        for now in current.certificates {
-            let Some(before) = open.get(&now.name) else { continue };
-            if now.issued.is_some() && now.issued != before.issued {
-                session.output.line(format!("Renewed {}", now.name))?;
-            } else if now.failures > before.failures {
-                failures.push(Failure::Invalid(one_line(&format!(
-                    "cannot renew {}: {}",
-                    now.name,
-                    now.problems.join("; ")
-                ))));
+    let mut failures = Vec::new();
+    while !open.is_empty() {
+        let poll = async || {
+            let mut ended = list(&session.connection, Default::default()).await?.certificates;
+            ended.retain(|now| {
+                open.get(&now.name)
+                    .is_some_and(|before| is_renewed(before, now) || now.failures > before.failures)
+            });
+            Ok(if ended.is_empty() {
+                Progress::Running(String::new())
             } else {
-                continue;
+                Progress::Done(ended)
+            })
+        };
+        let ended = match wait.poll(poll).await {
+            Ok(ended) => ended,
+            Err(Stop::TimedOut(limit)) => {
+                let timed_out = |name| Stop::TimedOut(limit).into_failure(messages(name));
+                failures.extend(open.keys().map(String::as_str).map(timed_out));
+                break;
             }
-            open.remove(&now.name);
-            progress_at = Instant::now();
+            Err(stop) => {
+                let names = Vec::from_iter(open.into_keys()).join(", ");
+                failures.push(stop.into_failure(messages(&names)));
+                break;
+            }
+        };
+        for now in ended {
+            if open.remove(&now.name).is_some_and(|before| is_renewed(&before, &now)) {
+                session.output.line(format!("Renewed {}", now.name))?;
+            } else {
+                let text = format!("cannot renew {}: {}", now.name, now.problems.join("; "));
+                failures.push(Failure::Invalid(one_line(&text)));
+            }
         }
     }
-    failures.extend(open.into_keys().map(|name| Failure::NotConverged {
-        what: format!("{name} was not renewed"),
-        limit: PROGRESS_TIMEOUT,
-        hint: "see 'skep certificate ls'".into(),
-    }));
     Ok(failures)
+}
+
+fn is_renewed(before: &CertificateSummary, now: &CertificateSummary) -> bool {
+    now.issued.is_some() && now.issued != before.issued
+}
+
+fn messages(names: &str) -> Messages {
+    let hint = "see 'skep certificate ls'".to_owned();
+    Messages {
+        timed_out: format!("{names} was not renewed"),
+        interrupted: format!("interrupted; the renewal of {names} continues, {hint}"),
+        hint,
+    }
 }

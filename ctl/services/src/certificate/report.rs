@@ -3,16 +3,20 @@
 
 use std::time::Duration;
 
-use skep_ctl_base::{connect::Connection, console::interrupted};
+use skep_ctl_base::{
+    connect::Connection,
+    errors::Failure,
+    wait::{Progress, Stop, Wait},
+};
 use skep_ctl_operations::wait::WaitOptions;
 use skep_objects::labels;
 use skep_proto::{
     skep::{CertificateSummary, ListCertificatesRequest, certificate_summary::Status},
     swarmkit::Service,
 };
-use tokio::time::{sleep, timeout};
+use tonic::Code;
 
-use super::{POLL_INTERVAL, list, warn};
+use super::{list, warn};
 
 /// An order that takes longer continues without the command.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(45);
@@ -40,14 +44,17 @@ pub async fn of_stack(connection: &Connection, stack: &str, wait: &WaitOptions) 
 /// Warns of each name whose requests do not reach its service.
 pub async fn of_routes(connection: &Connection) {
     let all = list(connection, Default::default()).await.unwrap_or_default().certificates;
-    all.iter().filter(|own| !own.route_problems.is_empty()).for_each(|own| warn(&[own.sentence()]));
+    all.iter()
+        .filter(|summary| !summary.route_problems.is_empty())
+        .for_each(|summary| warn(&[summary.sentence()]));
 }
 
 async fn print(connection: &Connection, mut request: ListCertificatesRequest, wait: &WaitOptions) {
     if !wait.is_detached() {
-        tokio::select! {
-            _ = timeout(ORDER_TIMEOUT, first_orders(connection, &request)) => {}
-            () = interrupted() => return,
+        let mut orders = Wait::new(Some(ORDER_TIMEOUT), wait.is_quiet());
+        let ended = orders.poll(async || first_orders(connection, &request).await).await;
+        if matches!(ended, Err(Stop::Interrupted)) {
+            return;
         }
         request.checks_ports = true;
     }
@@ -65,13 +72,21 @@ async fn print(connection: &Connection, mut request: ListCertificatesRequest, wa
     }
 }
 
-async fn first_orders(connection: &Connection, request: &ListCertificatesRequest) {
-    let is_open =
-        |own: &CertificateSummary| own.status() == Status::Pending && own.problems.is_empty();
-    while list(connection, request.clone())
-        .await
-        .is_ok_and(|reply| reply.certificates.iter().any(is_open))
-    {
-        sleep(POLL_INTERVAL).await;
-    }
+async fn first_orders(
+    connection: &Connection,
+    request: &ListCertificatesRequest,
+) -> Result<Progress<()>, Failure> {
+    let certificates = match list(connection, request.clone()).await {
+        // An older leader has no certificates.
+        Err(failure) if failure.code() == Some(Code::Unimplemented) => Vec::new(),
+        reply => reply?.certificates,
+    };
+    let is_open = |summary: &CertificateSummary| {
+        summary.status() == Status::Pending && summary.problems.is_empty()
+    };
+    Ok(if certificates.iter().any(is_open) {
+        Progress::Running(String::new())
+    } else {
+        Progress::Done(())
+    })
 }

@@ -9,6 +9,7 @@ use skep_ctl_base::{
     output::{Column, column},
     resolve::resolve,
     session::Session,
+    wait::{Messages, Progress},
 };
 use skep_ctl_operations::{moves::MoveProgress, wait::WaitOptions};
 use skep_diagnosis::finding::counted;
@@ -18,7 +19,6 @@ use skep_proto::{
     },
     swarmkit::Service,
 };
-use tokio::time::Instant;
 
 const COLUMNS: &[Column] = &[column("Task", "TASK"), column("From", "FROM"), column("To", "TO")];
 
@@ -73,7 +73,8 @@ impl Rebalance {
             return Ok(());
         }
         self.follow(&session, &planned).await?;
-        match self.plan(&session, &service_ids, true).await?.moves_total {
+        let plan_again = async || self.plan(&session, &service_ids, true).await;
+        match self.wait.start().retry(plan_again).await?.moves_total {
             0 => Ok(()),
             left => Err(Failure::Paused(format!(
                 "tasks are not spread evenly yet: {left} more can move; run the command again"
@@ -88,31 +89,25 @@ impl Rebalance {
         let service_ids = moving.into_iter().filter(|_| all_listed).cloned().collect();
         let request = ListMovesRequest { node_ids: Vec::new(), service_ids };
         let mut progress = MoveProgress::new(&session.connection, request, self.wait.is_quiet());
-        let started = Instant::now();
-        loop {
-            let mut listing = tokio::select! {
-                listing = progress.next() => listing?,
-                () = skep_ctl_base::console::interrupted() => {
-                    return Err(Failure::Paused("interrupted; the tasks still move; to stop that, run 'skep service rebalance --cancel'".into()));
-                }
-            };
+        let messages = Messages {
+            timed_out: "not all tasks moved".into(),
+            hint: "still in progress, see 'skep service explain'".into(),
+            interrupted: "interrupted; the tasks still move; to stop that, run 'skep service rebalance --cancel'".into(),
+        };
+        let poll = async || {
+            let mut listing = progress.list().await?;
             listing.moves.retain(|task| task.reason == "rebalance");
             let left = listing.moves.len() as u64;
             progress.show(left, &listing.moves);
             if left == 0 {
-                return Ok(());
+                return Ok(Progress::Done(()));
             }
             if self.wait.limit().is_none() {
                 progress.check_deadline(&listing).await?;
             }
-            if let Some(limit) = self.wait.limit().filter(|limit| started.elapsed() >= *limit) {
-                return Err(Failure::NotConverged {
-                    what: "not all tasks moved".into(),
-                    limit,
-                    hint: "still in progress, see 'skep service explain'".into(),
-                });
-            }
-        }
+            Ok(Progress::Running(String::new()))
+        };
+        self.wait.start().until(messages, poll).await
     }
 
     async fn plan(

@@ -11,19 +11,17 @@ use skep_ctl_base::{
     output::{Column, ListOptions, column},
     resolve::resolve,
     session::Session,
+    wait::{Messages, Progress},
 };
-use skep_ctl_operations::{
-    task,
-    wait::{SILENCE_MAX, WaitOptions, is_transient},
-};
+use skep_ctl_operations::{task, wait::WaitOptions};
 use skep_input::duration::duration_text;
+use skep_objects::cron::is_scheduled;
 use skep_proto::{
     prost_types::Timestamp,
     skep::{JobRun, JobRunState, ListRunsRequest, StartRunRequest},
     swarmkit::{Service, list_tasks_request::Filters},
 };
 use skep_shapes::time;
-use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
 const COLUMNS: &[Column] = &[
@@ -35,9 +33,6 @@ const COLUMNS: &[Column] = &[
     column("ExitCode", "EXIT CODE"),
     column("Error", "ERROR"),
 ];
-
-/// Time between two looks at a run.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Start a run of a scheduled job now, and wait for its end; exit code 3 unless it succeeds
 #[derive(Debug, clap::Args)]
@@ -74,16 +69,13 @@ impl Run {
             return Ok(());
         }
         let see = format!("see 'skep service runs {name}'");
-        let run = tokio::select! {
-            run = ended(connection, &service, number, self.wait.is_quiet()) => run?,
-            () = sleep(self.wait.limit().unwrap_or_default()), if self.wait.limit().is_some() => {
-                let (what, limit) = (format!("run {number} of {name} did not end"), self.wait.limit().unwrap_or_default());
-                return Err(Failure::NotConverged { what, limit, hint: format!("it continues, {see}") });
-            }
-            () = skep_ctl_base::console::interrupted() => {
-                return Err(Failure::Paused(format!("interrupted; run {number} continues, {see}")));
-            }
+        let messages = Messages {
+            timed_out: format!("run {number} of {name} did not end"),
+            hint: format!("it continues, {see}"),
+            interrupted: format!("interrupted; run {number} continues, {see}"),
         };
+        let poll = async || progress(connection, &service, number).await;
+        let run = self.wait.start().until(messages, poll).await?;
         if run.state() != JobRunState::Succeeded {
             let error = if run.error.is_empty() {
                 String::new()
@@ -103,34 +95,32 @@ impl Run {
     }
 }
 
-/// Waits for the end of a run, also through a change of the leader.
-async fn ended(
+async fn progress(
     connection: &Connection,
     service: &Service,
     number: u64,
-    is_quiet: bool,
-) -> Result<JobRun, Failure> {
-    let (mut answered_at, mut shown) = (Instant::now(), String::new());
-    loop {
-        sleep(POLL_INTERVAL).await;
-        match list(connection, service).await {
-            Ok(runs) => match find(runs, service, number)? {
-                run if run.state() == JobRunState::Running => {
-                    answered_at = Instant::now();
-                    if !is_quiet && !run.error.is_empty() && run.error != shown {
-                        eprintln!("run {number} continues: {}", one_line(&run.error));
-                        shown = run.error;
-                    }
-                }
-                run => return Ok(run),
-            },
-            Err(status)
-                if is_transient(&status)
-                    && status.code() != Code::FailedPrecondition
-                    && answered_at.elapsed() < SILENCE_MAX => {}
-            Err(status) => return Err(Failure::call("follow the run")(status)),
+) -> Result<Progress<JobRun>, Failure> {
+    let runs = match list(connection, service).await {
+        Ok(runs) => runs,
+        Err(status) => {
+            // A job that has lost its schedule gives the same code as a locked daemon.
+            if status.code() == Code::FailedPrecondition
+                && !is_scheduled(&resolve::<Service>(connection, &service.id).await?)
+            {
+                let text = "cannot follow the run: it is not a scheduled job";
+                return Err(Failure::Invalid(text.into()));
+            }
+            return Err(Failure::call("follow the run")(status));
         }
-    }
+    };
+    let run = find(runs, service, number)?;
+    Ok(match run.state() {
+        JobRunState::Running if run.error.is_empty() => Progress::Running(String::new()),
+        JobRunState::Running => {
+            Progress::Running(format!("run {number} continues: {}", one_line(&run.error)))
+        }
+        _ => Progress::Done(run),
+    })
 }
 
 impl Runs {

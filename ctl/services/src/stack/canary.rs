@@ -4,6 +4,7 @@ use skep_ctl_base::{
     errors::{Failure, one_line},
     name_arg::NameArg,
     objects::Stored as _,
+    resolve::resolve,
     session::Session,
 };
 use skep_ctl_operations::{
@@ -81,8 +82,8 @@ impl Promote {
         // The deployment may have more services, which have waited for these.
         let mut holds = false;
         for service in &services {
-            let now: Service =
-                skep_ctl_base::resolve::resolve(&session.connection, &service.id).await?;
+            let read = async || resolve::<Service>(&session.connection, &service.id).await;
+            let now = self.wait.start().retry(read).await?;
             holds |= skep_proto::canary::step_message(&now).is_some();
         }
         match running.filter(|_| !holds && !self.wait.is_detached()) {
@@ -134,7 +135,7 @@ impl Abort {
                 .line(format!("Would roll back to deployment {}", worked.deployment.number))?;
             return show::dry_run(&mut session, &request).await;
         }
-        let plan = deployments::submit(&session.connection, &request).await?;
+        let plan = deployments::submit(&session.connection, &request, &self.wait.start()).await?;
         session.output.line(format!("Rolling back to deployment {}", plan.rollback_to))?;
         let number = plan.deployment.map_or(0, |deployment| deployment.number);
         follow(&mut session, &self.stack, number, &plan.services, &self.wait).await

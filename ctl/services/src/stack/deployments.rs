@@ -1,28 +1,24 @@
-//! The calls of `skep.v1.Deployments`. They are repeated through a change of leader, and go to
+//! The calls of `skep.v1.Deployments`. Writes are repeated through a change of leader. All go to
 //! `fallback` while the leader does not know them.
-
-use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
 use skep_ctl_base::{
     connect::Connection,
     errors::{Failure, one_line},
+    wait::Wait,
 };
-use skep_ctl_operations::{cluster::cluster, wait::SILENCE_MAX};
+use skep_ctl_operations::cluster::cluster;
 use skep_proto::skep::{
     CancelDeploymentsRequest, ClearDeploymentsRequest, Deployment, DeploymentPlan,
     DeploymentRequest, DeploymentRequestPart, WaitDeploymentRequest,
 };
-use tokio::time::{Instant, sleep};
 use tonic::{Code, Request, Response, Status};
 
 use super::fallback::{self, Fallback};
 
 /// The size of the parts of a request.
 const PART_BYTES: usize = 1 << 20;
-/// The delay before a call is repeated.
-const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Validates a request, and says what it would change.
 pub async fn plan(
@@ -38,13 +34,14 @@ pub async fn plan(
     }
 }
 
-/// Queues a deployment.
+/// Queues a deployment. A repeated request joins the deployment of the first one.
 pub async fn submit(
     connection: &Connection,
     request: &DeploymentRequest,
+    wait: &Wait,
 ) -> Result<DeploymentPlan, Failure> {
     check_reachable(connection).await?;
-    repeated(async || {
+    wait.retry(async || {
         let reply = connection.deployments().submit_deployment(parts(connection, request)).await;
         if let Some(plan) = answer("submit the deployment", reply)? {
             return Ok(plan);
@@ -59,33 +56,34 @@ pub async fn submit(
 /// Cancels the unfinished deployments of a stack, and returns their numbers.
 pub async fn cancel(connection: &Connection, stack: &str) -> Result<Vec<u64>, Failure> {
     check_reachable(connection).await?;
-    repeated(async || {
-        let request = connection.request(CancelDeploymentsRequest { stack: stack.to_owned() });
-        match answer(
-            "cancel the deployment",
-            connection.deployments().cancel_deployments(request).await,
-        )? {
-            Some(reply) => Ok(reply.numbers),
-            None => fallback::cancel(connection, stack).await,
-        }
-    })
-    .await
+    Wait::new(None, false)
+        .retry(async || {
+            let request = connection.request(CancelDeploymentsRequest { stack: stack.to_owned() });
+            match answer(
+                "cancel the deployment",
+                connection.deployments().cancel_deployments(request).await,
+            )? {
+                Some(reply) => Ok(reply.numbers),
+                None => fallback::cancel(connection, stack).await,
+            }
+        })
+        .await
 }
 
 /// Removes the finished deployments of a stack.
 pub async fn clear(connection: &Connection, stack: &str) -> Result<(), Failure> {
-    check_reachable(connection).await?;
-    repeated(async || {
-        let request = connection.request(ClearDeploymentsRequest { stack: stack.to_owned() });
-        match answer(
-            "clear the history",
-            connection.deployments().clear_deployments(request).await,
-        )? {
-            Some(_) => Ok(()),
-            None => fallback::clear(connection, stack).await,
-        }
-    })
-    .await
+    Wait::new(None, false)
+        .retry(async || {
+            let request = connection.request(ClearDeploymentsRequest { stack: stack.to_owned() });
+            match answer(
+                "clear the history",
+                connection.deployments().clear_deployments(request).await,
+            )? {
+                Some(_) => Ok(()),
+                None => fallback::clear(connection, stack).await,
+            }
+        })
+        .await
 }
 
 /// Follows one deployment.
@@ -115,18 +113,13 @@ impl Follower {
 
     /// Returns the deployment after its next change, or after a short timeout.
     pub async fn next(&mut self) -> Result<Deployment, Failure> {
-        repeated(async || {
-            if let Some(deployment) = self.ask_leader().await? {
-                self.fallback = None;
-                return Ok(deployment);
-            }
-            let WaitDeploymentRequest { stack, number, .. } = &self.request;
-            self.fallback
-                .get_or_insert_with(|| Fallback::new(stack))
-                .step(&self.connection, *number)
-                .await
-        })
-        .await
+        if let Some(deployment) = self.ask_leader().await? {
+            self.fallback = None;
+            return Ok(deployment);
+        }
+        let WaitDeploymentRequest { stack, number, .. } = &self.request;
+        let fallback = self.fallback.get_or_insert_with(|| Fallback::new(stack));
+        fallback.step(&self.connection, *number).await
     }
 
     async fn ask_leader(&mut self) -> Result<Option<Deployment>, Failure> {
@@ -143,7 +136,7 @@ impl Follower {
 }
 
 /// A daemon that is locked or has no quorum is reported at once. Only what fails later is repeated.
-async fn check_reachable(connection: &Connection) -> Result<(), Failure> {
+pub async fn check_reachable(connection: &Connection) -> Result<(), Failure> {
     cluster(connection).await.map(drop)
 }
 
@@ -170,31 +163,4 @@ fn answer<T>(doing: &str, reply: Result<Response<T>, Status>) -> Result<Option<T
         }
         Err(status) => Err(Failure::call(doing)(status)),
     }
-}
-
-/// Repeats `attempt` while there is no leader, the daemon restarts, or others change the same
-/// objects.
-async fn repeated<T>(mut attempt: impl AsyncFnMut() -> Result<T, Failure>) -> Result<T, Failure> {
-    let started = Instant::now();
-    loop {
-        match attempt().await {
-            Err(failure)
-                if failure.code().is_some_and(is_transient) && started.elapsed() < SILENCE_MAX =>
-            {
-                sleep(RETRY_DELAY).await
-            }
-            outcome => return outcome,
-        }
-    }
-}
-
-/// A daemon that is starting knows no method yet, and a version conflict has the code `Unknown`.
-pub fn is_transient(code: Code) -> bool {
-    use Code::{
-        Aborted, Cancelled, DeadlineExceeded, Internal, Unavailable, Unimplemented, Unknown,
-    };
-    matches!(
-        code,
-        Unavailable | DeadlineExceeded | Cancelled | Aborted | Unknown | Internal | Unimplemented
-    )
 }

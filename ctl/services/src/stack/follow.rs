@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use skep_ctl_base::{
     connect::Connection,
-    console::interrupted,
     errors::{Failure, one_line},
     input::wire_duration,
     output::Output,
     resolve::resolve,
     session::Session,
+    wait::{self, Stop},
 };
 use skep_ctl_operations::{
     dry_run::DryRun,
@@ -30,7 +30,7 @@ use skep_proto::{
     },
     swarmkit::Service,
 };
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use super::{
     deployments::{self, Follower},
@@ -60,7 +60,7 @@ impl RolloutOptions {
             return show::dry_run(session, &request).await;
         }
         request.progress_deadline = self.progress_deadline.map(wire_duration);
-        let plan = deployments::submit(&session.connection, &request).await?;
+        let plan = deployments::submit(&session.connection, &request, &self.wait.start()).await?;
         show::warn(&plan);
         print_objects(&mut session.output, &plan)?;
         let number = plan.deployment.as_ref().map_or(0, |deployment| deployment.number);
@@ -98,29 +98,17 @@ pub async fn follow(
     let mut follower = Follower::new(&session.connection, stack, number);
     let mut display = Display::on_stderr(wait.is_quiet() || wait.is_detached());
     let mut lines = Lines { services, printed: None };
-    let deadline = wait.limit().and_then(|limit| Instant::now().checked_add(limit));
     let mut last = Deployment::default();
-    let stop = async {
-        tokio::select! {
-            () = interrupted() => "interrupted".to_owned(),
-            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
-                let limit = humantime::format_duration(wait.limit().unwrap_or_default());
-                format!("stack {} did not converge: not within {limit}", one_line(stack))
-            }
-        }
-    };
-    tokio::pin!(stop);
-    let why = loop {
-        tokio::select! {
-            next = follower.next() => last = next?,
-            why = &mut stop => break why,
-        }
+    let poll = async || {
+        last = follower.next().await.inspect_err(|_| display.end())?;
         lines.print(&mut session.output, &mut display, &last)?;
         if !is_unfinished(&last) {
-            return outcome(&session.connection, &last, &mut display).await;
+            return outcome(&session.connection, &last, &mut display)
+                .await
+                .map(wait::Progress::Done);
         }
         if last.state() == DeploymentState::Queued {
-            continue;
+            return Ok(wait::Progress::Streaming);
         }
         display.show(&progress(&last), None, Instant::now());
         if let Some(news) = held_canaries(&session.connection, &last).await {
@@ -130,12 +118,22 @@ pub async fn follow(
             eprintln!(
                 "Deployment {number} holds: 'skep stack promote {stack}' continues it, and 'skep stack abort {stack}' goes back."
             );
-            return Ok(());
+            return Ok(wait::Progress::Done(()));
         }
         if wait.is_detached()
             && (!follower.runs_here() || last.applied.len() == deployed_services(&last))
         {
-            return Ok(());
+            return Ok(wait::Progress::Done(()));
+        }
+        Ok(wait::Progress::Streaming)
+    };
+    let why = match wait.start().poll(poll).await {
+        Ok(()) => return Ok(()),
+        Err(Stop::Failed(failure)) => return Err(failure),
+        Err(Stop::Interrupted) => "interrupted".to_owned(),
+        Err(Stop::TimedOut(limit)) => {
+            let limit = humantime::format_duration(limit);
+            format!("stack {} did not converge: not within {limit}", one_line(stack))
         }
     };
     let pending = last

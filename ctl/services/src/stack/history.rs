@@ -40,6 +40,7 @@ impl History {
     /// Prints a row for each deployment, the newest first.
     pub(crate) async fn run(self, mut session: Session) -> Result<(), Failure> {
         if self.clear {
+            deployments::check_reachable(&session.connection).await?;
             return deployments::clear(&session.connection, &self.stack).await;
         }
         let tables = fallback::read::history(&session.connection, &self.stack).await?;

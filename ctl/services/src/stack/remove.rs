@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use skep_ctl_base::{
     connect::Connection,
+    console::was_interrupted,
     errors::{Failure, one_line},
     name_arg::NameArg,
     objects::{Selection, Stored},
     remote,
     session::Session,
     stored::all_done,
+    wait::{Messages, Progress, Stop, Wait},
 };
 use skep_ctl_operations::{dry_run::DryRun, payloads, task};
 use skep_deployer::{history::is_copy, payload::Kind};
@@ -19,7 +21,7 @@ use skep_proto::{
     swarmkit::{Network, Node, Service, Task, list_tasks_request::Filters, task_spec::Runtime},
 };
 use skep_shapes::words;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::{
@@ -27,10 +29,7 @@ use super::{
     list::{of_stack, services},
 };
 
-/// Pause before the managers are asked again whether something is still used.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-const FIRST_POLL_DELAY: Duration = Duration::from_millis(20);
-/// Time for which secrets, configs and networks may stay in use after their services were removed,
+/// Time for which a secret, config or network may stay in use after its services were removed,
 /// because the tasks stop asynchronously.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -59,6 +58,9 @@ impl Remove {
             if let Err(failure) = self.remove(&mut session, stack).await {
                 failures.push(failure);
             }
+            if was_interrupted() {
+                break;
+            }
         }
         all_done(failures)
     }
@@ -81,47 +83,48 @@ impl Remove {
             return Err(Failure::NotFound { noun: "stack", name: stack.to_owned() });
         }
         if self.dry_run.is_asked() {
-            let objects = payloads.iter().map(|own| [own.id.as_str(), &own.payload.name]);
+            let objects = payloads.iter().map(|stored| [stored.id.as_str(), &stored.payload.name]);
             let objects = Vec::from_iter(
-                objects.chain(networks.iter().map(|own| [own.id.as_str(), own.name()])),
+                objects.chain(networks.iter().map(|network| [network.id.as_str(), network.name()])),
             );
             warn_of_other_users(connection, &services, &objects).await?;
             for service in &services {
                 crate::service::remove::preview(session, service).await?;
             }
-            let payloads = payloads.iter().map(|own| [own.payload.kind.noun(), &own.payload.name]);
-            let mut others = payloads.chain(networks.iter().map(|own| ["network", own.name()]));
+            let payloads =
+                payloads.iter().map(|stored| [stored.payload.kind.noun(), &stored.payload.name]);
+            let mut others =
+                payloads.chain(networks.iter().map(|network| ["network", network.name()]));
             return others.try_for_each(|[noun, name]| {
                 session.output.line(format!("Would remove {noun} {}", one_line(name)))
             });
         }
         for service in &services {
             output.line(format!("Removing service {}", one_line(service.name())))?;
-            let removed = Service::remove(connection, &service.id, false).await;
-            ignore_missing(removed)
-                .map_err(Failure::call(format!("remove service {}", service.name())))?;
+            let remove = async || {
+                ignore_missing(Service::remove(connection, &service.id, false).await)
+                    .map_err(Failure::call(format!("remove service {}", service.name())))
+            };
+            Wait::new(None, false).retry(remove).await?;
         }
         let ids: Vec<String> = services.iter().map(|service| service.id.clone()).collect();
         if self.detach != Some(true) && !ids.is_empty() {
             self.wait_for_tasks(connection, stack, ids).await?;
         }
-        let deadline = Instant::now() + RELEASE_TIMEOUT;
         // The history goes last.
         payloads.sort_by_key(|stored| is_copy(&stored.payload));
         for stored in &payloads {
             let noun = stored.payload.kind.noun();
             let name = one_line(&stored.payload.name);
             output.line(format!("Removing {noun} {name}"))?;
-            let removed =
-                when_released(deadline, async || payloads::remove(connection, stored).await).await;
-            removed.map_err(Failure::call(format!("remove {noun} {name}")))?;
+            let remove = async || payloads::remove(connection, stored).await;
+            when_released(stack, &format!("remove {noun} {name}"), remove).await?;
         }
         for network in &networks {
             let name = one_line(network.name());
             output.line(format!("Removing network {name}"))?;
             let remove = async || Network::remove(connection, &network.id, false).await;
-            let removed = when_released(deadline, remove).await;
-            removed.map_err(Failure::call(format!("remove network {name}")))?;
+            when_released(stack, &format!("remove network {name}"), remove).await?;
         }
         deployments::clear(connection, stack).await
     }
@@ -132,8 +135,8 @@ impl Remove {
         stack: &str,
         service_ids: Vec<String>,
     ) -> Result<(), Failure> {
-        let started = Instant::now();
-        loop {
+        let mut left = 0;
+        let poll = async || {
             let filters = Filters { service_ids: service_ids.clone(), ..Filters::default() };
             let mut tasks = task::list(connection, filters).await?;
             if !tasks.is_empty() {
@@ -146,33 +149,33 @@ impl Remove {
                 };
                 tasks.retain(|task| !is_down(task));
             }
-            let left = tasks.len();
-            if left == 0 {
-                return Ok(());
-            }
-            if let Some(limit) = self.wait.filter(|limit| started.elapsed() >= *limit) {
-                return Err(Failure::NotConverged {
-                    what: format!("{left} tasks of stack {stack} did not stop"),
-                    limit,
-                    hint: format!("run 'skep stack rm {stack}' again to remove the rest"),
-                });
-            }
-            // Most tasks stop at once, so the first pauses are short.
-            sleep((started.elapsed() / 2).clamp(FIRST_POLL_DELAY, POLL_INTERVAL)).await;
-        }
+            left = tasks.len();
+            Ok(if left == 0 { Progress::Done(()) } else { Progress::Running(String::new()) })
+        };
+        let stopped = Wait::new(self.wait, false).poll(poll).await;
+        // No poll may have been answered.
+        let count = if left == 0 { "the".to_owned() } else { left.to_string() };
+        let timed_out = format!("{count} tasks of stack {stack} did not stop");
+        stopped.map_err(|stop| unfinished(stop, stack, timed_out))
     }
+}
+
+fn unfinished(stop: Stop, stack: &str, timed_out: String) -> Failure {
+    let hint = format!("run 'skep stack rm {stack}' again to remove the rest");
+    stop.into_failure(Messages { timed_out, interrupted: format!("interrupted; {hint}"), hint })
 }
 
 /// Names the services outside the stack that use its `objects`, given by ID and name.
 async fn warn_of_other_users(
     connection: &Connection,
-    own: &[Service],
+    removed: &[Service],
     objects: &[[&str; 2]],
 ) -> Result<(), Failure> {
     let all = Service::list(connection, Selection::default()).await;
     for service in all.map_err(Failure::call("list services"))? {
         let task = service.spec.as_ref().and_then(|spec| spec.task.as_deref());
-        let Some(task) = task.filter(|_| own.iter().all(|own| own.id != service.id)) else {
+        let Some(task) = task.filter(|_| removed.iter().all(|removed| removed.id != service.id))
+        else {
             continue;
         };
         let mut used = Vec::from_iter(task.networks.iter().map(|network| network.target.as_str()));
@@ -192,7 +195,13 @@ async fn warn_of_other_users(
 /// refused beforehand, by the last step.
 async fn check_permission(connection: &Connection, stack: &str) -> Result<(), Failure> {
     match remote::identity(connection).await {
-        Ok(own) if !own.grants.iter().any(|grant| grant.gives(Permission::Deploy, Some(stack))) => {
+        Ok(identity)
+            if !identity
+                .grants
+                .iter()
+                .any(|grant| grant.gives(Permission::Deploy, Some(stack))) =>
+        {
+            deployments::check_reachable(connection).await?;
             deployments::clear(connection, stack).await
         }
         // Older daemons have no users.
@@ -200,23 +209,33 @@ async fn check_permission(connection: &Connection, stack: &str) -> Result<(), Fa
     }
 }
 
-/// Removes an object again and again until nothing uses it.
+/// Removes an object as soon as nothing uses it. A removal by ID is safe to repeat.
 async fn when_released(
-    deadline: Instant,
+    stack: &str,
+    doing: &str,
     remove: impl AsyncFn() -> Result<(), Status>,
-) -> Result<(), Status> {
-    loop {
-        let removed = ignore_missing(remove().await);
-        let is_used = |status: &Status| {
-            matches!(status.code(), Code::InvalidArgument | Code::FailedPrecondition)
-        };
-        match removed {
-            Err(status) if is_used(&status) && Instant::now() < deadline => {
-                sleep(POLL_INTERVAL).await
+) -> Result<(), Failure> {
+    let mut used_since = None;
+    let poll = async || match ignore_missing(remove().await) {
+        Ok(()) => Ok(Progress::Done(Ok(()))),
+        Err(status)
+            if matches!(status.code(), Code::InvalidArgument | Code::FailedPrecondition) =>
+        {
+            if used_since.get_or_insert_with(Instant::now).elapsed() < RELEASE_TIMEOUT {
+                Ok(Progress::Running(String::new()))
+            } else {
+                Ok(Progress::Done(Err(status)))
             }
-            removed => return removed,
         }
-    }
+        Err(status) => {
+            // The tasks get the whole time again after an outage.
+            used_since = None;
+            Err(Failure::call(doing)(status))
+        }
+    };
+    let removed = Wait::new(None, false).poll(poll).await;
+    let removed = removed.map_err(|stop| unfinished(stop, stack, format!("cannot {doing}")))?;
+    removed.map_err(Failure::call(doing))
 }
 
 fn ignore_missing(removed: Result<(), Status>) -> Result<(), Status> {

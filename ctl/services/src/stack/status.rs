@@ -1,5 +1,7 @@
 //! `skep stack status` and `cancel`: the deployments that are running.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use skep_ctl_base::{
     errors::{Failure, one_line},
@@ -9,6 +11,7 @@ use skep_ctl_base::{
 };
 use skep_ctl_operations::wait::WaitOptions;
 use skep_deployer::history::{History, Record, state_word};
+use skep_input::duration::duration;
 use skep_proto::skep::{Deployment, DeploymentState, ServiceProgress};
 use skep_shapes::{time, words};
 
@@ -32,6 +35,9 @@ pub struct Status {
     /// Wait until the deployment has ended; exit code 3 unless it succeeds
     #[arg(short, long)]
     follow: bool,
+    /// With --follow, the timeout; exit code 3 on timeout
+    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "follow")]
+    wait: Option<Duration>,
     /// With --follow, suppress progress output
     #[arg(short, long, requires = "follow")]
     quiet: bool,
@@ -68,7 +74,7 @@ impl Status {
                 &self.stack,
                 newest.deployment.number,
                 &[],
-                &WaitOptions::until_converged(self.quiet),
+                &WaitOptions::attached(self.wait, self.quiet),
             )
             .await;
         }

@@ -12,15 +12,15 @@ use skep_ctl_base::{
     resolve::resolve_node,
     session::Session,
     stored,
+    wait::{Messages, Progress},
 };
 use skep_ctl_operations::{cluster::update_node, moves::MoveProgress, wait::WaitOptions};
 use skep_input::duration::duration;
 use skep_proto::{
     moves::DRAIN_LABEL,
-    skep::{DeadlineAction, DrainRequest, ListMovesRequest, MoveVolumesRequest},
+    skep::{DeadlineAction, DrainRequest, ListMovesRequest, ListMovesResponse, MoveVolumesRequest},
     swarmkit::{Node, node_spec::Availability, node_status::State},
 };
-use tokio::time::Instant;
 
 use super::left_behind::{LeavingTask, leaving_tasks, warn_about_data};
 
@@ -129,50 +129,46 @@ impl Drain {
         let names = self.nodes.join(" ");
         let request = ListMovesRequest { node_ids, service_ids: Vec::new() };
         let mut progress = MoveProgress::new(&session.connection, request, self.wait.is_quiet());
-        let started = Instant::now();
-        loop {
-            let listing = tokio::select! {
-                listing = progress.next() => listing?,
-                () = skep_ctl_base::console::interrupted() => {
-                    return Err(Failure::Paused(format!(
-                        "interrupted; the drain continues; to stop it, run 'skep node activate {names}'"
-                    )));
-                }
-            };
+        let messages = Messages {
+            timed_out: format!("{names} did not become empty"),
+            hint: format!("still in progress, see 'skep node inspect --pretty {names}'"),
+            interrupted: format!(
+                "interrupted; the drain continues; to stop it, run 'skep node activate {names}'"
+            ),
+        };
+        let poll = async || {
+            let listing = progress.list().await?;
             let left = listing.nodes.iter().map(|node| node.tasks_left).sum();
             progress.show(left, &listing.moves);
             if !listing.nodes.iter().any(|node| node.draining) {
-                let drained = drained(session, nodes).await?;
-                let has_tasks = |node: &&Node| {
-                    listing.nodes.iter().any(|own| own.node_id == node.id && own.tasks_left > 0)
-                };
-                let stopping: Vec<&Node> = drained.iter().filter(has_tasks).collect();
+                let mut stopping = drained(session, nodes).await?;
+                stopping.retain(|node| has_tasks(&listing, node));
                 // A node that is not ready reports nothing.
-                if !stopping
-                    .iter()
-                    .any(|node| node.status.as_ref().is_some_and(|own| own.state() == State::Ready))
-                {
-                    for node in stopping {
-                        eprintln!(
-                            "Warning: node {} does not answer; if its containers still run, they stop when it is back",
-                            one_line(node.name())
-                        );
-                    }
-                    return Ok(());
+                if !stopping.iter().any(is_ready) {
+                    return Ok(Progress::Done(stopping));
                 }
             }
             if self.wait.limit().is_none() {
                 progress.check_deadline(&listing).await?;
             }
-            if let Some(limit) = self.wait.limit().filter(|limit| started.elapsed() >= *limit) {
-                return Err(Failure::NotConverged {
-                    what: format!("{names} did not become empty"),
-                    limit,
-                    hint: format!("still in progress, see 'skep node inspect --pretty {names}'"),
-                });
-            }
+            Ok(Progress::Running(String::new()))
+        };
+        for node in self.wait.start().until(messages, poll).await? {
+            eprintln!(
+                "Warning: node {} does not answer; if its containers still run, they stop when it is back",
+                one_line(node.name())
+            );
         }
+        Ok(())
     }
+}
+
+fn has_tasks(listing: &ListMovesResponse, node: &Node) -> bool {
+    listing.nodes.iter().any(|drain| drain.node_id == node.id && drain.tasks_left > 0)
+}
+
+fn is_ready(node: &Node) -> bool {
+    node.status.as_ref().is_some_and(|status| status.state() == State::Ready)
 }
 
 /// The nodes as they are now. Fails if one is not drained, although it is not being emptied any

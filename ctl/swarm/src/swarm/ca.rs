@@ -8,14 +8,12 @@ use skep_ctl_base::{
     errors::Failure,
     input::{self, wire_duration},
     session::Session,
+    wait::{Messages, Progress, Wait},
 };
 use skep_ctl_operations::cluster::{cluster, update_cluster};
 use skep_proto::swarmkit::{
     CaConfig, Cluster, ExternalCa, KeyRotation, ListNodesRequest, Node, external_ca::CaProtocol,
 };
-
-/// Interval at which the progress of a rotation is polled.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Show or rotate the root certificate
 #[derive(Debug, clap::Args)]
@@ -75,19 +73,15 @@ impl Ca {
         if self.detach {
             return Ok(());
         }
-        let wait = self.converged(connection, &before);
-        let rotated = match self.wait {
-            None => wait.await?,
-            Some(limit) => tokio::time::timeout(limit, wait).await.unwrap_or_else(|_| {
-                Err(Failure::NotConverged {
-                    what: "the root rotation did not finish".into(),
-                    limit,
-                    hint: "still in progress; it waits for nodes that are down until they return or are removed \
-                           ('skep node ls')"
-                        .into(),
-                })
-            })?,
+        let hint = "still in progress; it waits for nodes that are down until they return or are removed \
+                    ('skep node ls')";
+        let messages = Messages {
+            timed_out: "the root rotation did not finish".into(),
+            hint: hint.into(),
+            interrupted: format!("interrupted; the root rotation is {hint}"),
         };
+        let poll = async || self.progress(connection, &before).await;
+        let rotated = Wait::new(self.wait, self.quiet).until(messages, poll).await?;
         output.raw(&root(&rotated)?)
     }
 
@@ -101,30 +95,23 @@ impl Ca {
         })
     }
 
-    /// Waits until the rotation has ended, and prints its progress to standard error. A node is
-    /// done when its certificate is signed by another key than `before`.
-    async fn converged(
+    /// A node is done when its certificate is signed by another key than `before`.
+    async fn progress(
         &self,
         connection: &Connection,
         before: &Issuers,
-    ) -> Result<Cluster, Failure> {
-        let mut said = String::new();
-        loop {
-            let cluster = cluster(connection).await?;
-            if cluster.root_ca.as_ref().is_none_or(|ca| ca.root_rotation.is_none()) {
-                return Ok(cluster);
-            }
-            if !self.quiet {
-                let now = issuers(connection).await?;
-                let done = now.iter().filter(|(id, key)| before.get(*id) != Some(*key)).count();
-                let progress = format!("rotated node certificates: {done}/{}", now.len());
-                if progress != said {
-                    eprintln!("{progress}");
-                    said = progress;
-                }
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
+    ) -> Result<Progress<Cluster>, Failure> {
+        let cluster = cluster(connection).await?;
+        if cluster.root_ca.as_ref().is_none_or(|ca| ca.root_rotation.is_none()) {
+            return Ok(Progress::Done(cluster));
         }
+        // The list of nodes can be large.
+        if self.quiet {
+            return Ok(Progress::Running(String::new()));
+        }
+        let now = issuers(connection).await?;
+        let done = now.iter().filter(|(id, key)| before.get(*id) != Some(*key)).count();
+        Ok(Progress::Running(format!("rotated node certificates: {done}/{}", now.len())))
     }
 }
 

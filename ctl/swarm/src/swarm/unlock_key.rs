@@ -1,14 +1,15 @@
 //! `skep swarm unlock-key`.
 
-use std::time::Duration;
-
-use skep_ctl_base::{connect::Connection, errors::Failure, output::Output, session::Session};
+use skep_ctl_base::{
+    connect::Connection,
+    errors::Failure,
+    output::Output,
+    session::Session,
+    wait::{Messages, Progress, Wait},
+};
 use skep_ctl_operations::cluster::update_cluster;
 use skep_proto::{skep::GetKeysRequest, swarmkit::KeyRotation};
 use zeroize::Zeroizing;
-
-/// How often the daemon is asked whether a new key has reached it.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Show or rotate the unlock key
 #[derive(Debug, clap::Args)]
@@ -35,7 +36,7 @@ impl UnlockKey {
         if self.rotate {
             let rotation = KeyRotation { manager_unlock_key: true, ..KeyRotation::default() };
             update_cluster(connection, rotation, |_| {}).await?;
-            key = changed(connection, &key).await?;
+            key = changed(connection, &key, self.quiet).await?;
         }
         if self.quiet {
             return output.line(key.as_str());
@@ -56,24 +57,23 @@ pub async fn current(connection: &Connection) -> Result<Zeroizing<String>, Failu
 
 /// Waits until the daemon has another key than `old`: the leader has it first, and this may be a
 /// follower.
-pub async fn changed(connection: &Connection, old: &str) -> Result<Zeroizing<String>, Failure> {
-    let poll = async {
-        loop {
-            let key = current(connection).await?;
-            if key.as_str() != old {
-                return Ok(key);
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+pub async fn changed(
+    connection: &Connection,
+    old: &str,
+    is_quiet: bool,
+) -> Result<Zeroizing<String>, Failure> {
+    let hint = "show it later with 'skep swarm unlock-key'";
+    let messages = Messages {
+        timed_out: "the new unlock key did not reach this manager".into(),
+        hint: hint.into(),
+        interrupted: format!("interrupted; the swarm has a new unlock key; {hint}"),
     };
-    let limit = connection.timeout();
-    tokio::time::timeout(limit, poll).await.unwrap_or_else(|_| {
-        Err(Failure::NotConverged {
-            what: "the new unlock key did not reach this manager".into(),
-            limit,
-            hint: "show it later with 'skep swarm unlock-key'".into(),
-        })
-    })
+    let poll = async || {
+        let key = current(connection).await?;
+        let is_new = !key.is_empty() && key.as_str() != old;
+        Ok(if is_new { Progress::Done(key) } else { Progress::Running(String::new()) })
+    };
+    Wait::new(None, is_quiet).with_default_timeout(connection.timeout()).until(messages, poll).await
 }
 
 /// Prints the key with what it is for.

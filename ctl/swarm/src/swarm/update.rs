@@ -92,7 +92,7 @@ impl Update {
             );
         }
         if locks {
-            let key = unlock_key::changed(connection, "").await?;
+            let key = unlock_key::changed(connection, "", false).await?;
             output.line("")?;
             unlock_key::print_instructions(output, &key)?;
         }

@@ -8,7 +8,9 @@ use skep_ctl_base::{
     name_arg::NameArg,
     resolve::resolve_node,
     session::Session,
+    wait::{Progress, Stop, Wait},
 };
+use skep_input::duration::duration;
 use skep_proto::{
     skep::DetachVolumeRequest,
     swarmkit::{
@@ -16,11 +18,8 @@ use skep_proto::{
         volume_publish_status::State,
     },
 };
-use tokio::time::{Instant, sleep};
 
 use super::pin::print;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Take a cluster volume from a node that is down, so that another node can have it
 ///
@@ -34,13 +33,16 @@ pub struct Detach {
     /// Do not call the plugin, because you have detached it in the storage system
     #[arg(long)]
     forget: bool,
+    /// Timeout for the plugin; exit code 3 on timeout [default: that of --timeout]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    wait: Option<Duration>,
     /// Name of the cluster volume
     volume: String,
 }
 
 impl Detach {
     pub(super) async fn run(self, mut session: Session) -> Result<(), Failure> {
-        let (Detach { node, forget, volume }, connection) = (self, &session.connection);
+        let (Detach { node, forget, wait, volume }, connection) = (self, &session.connection);
         let node_id = match resolve_node(connection, &node).await {
             // A removed node is listed by its ID.
             Err(Failure::NotFound { .. }) => node,
@@ -50,17 +52,26 @@ impl Detach {
         let reply = connection.volumes().detach_volume(connection.request(request.clone())).await;
         let change = reply.map_err(Failure::call(format!("detach {volume}")))?;
 
-        let started = Instant::now();
-        while let Some(status) = pending(connection, &request).await? {
-            if started.elapsed() > connection.timeout() {
-                let cause = Some(&*status.message).filter(|text| !text.is_empty());
-                let cause = one_line(cause.unwrap_or("the plugin has not answered"));
-                let advice = "check 'skep volume ls' later, or see --forget";
-                let text = format!("{volume} is not detached yet: {cause}; {advice}");
-                return Err(Failure::Rollout(text));
+        let mut cause = "the plugin has not answered".to_owned();
+        let poll = async || {
+            let Some(status) = pending(connection, &request).await? else {
+                return Ok(Progress::Done(()));
+            };
+            if !status.message.is_empty() {
+                cause = one_line(&status.message);
             }
-            sleep(POLL_INTERVAL).await;
-        }
+            Ok(Progress::Running(String::new()))
+        };
+        let mut wait = Wait::new(wait, false).with_default_timeout(connection.timeout());
+        wait.poll(poll).await.map_err(|stop| {
+            let advice = "check 'skep volume ls' later, or see --forget";
+            let text = format!("{volume} is not detached yet: {cause}; {advice}");
+            match stop {
+                Stop::TimedOut(_) => Failure::Rollout(text),
+                Stop::Interrupted => Failure::Paused(format!("interrupted; {text}")),
+                Stop::Failed(failure) => failure,
+            }
+        })?;
         let done = if forget { "forgotten on" } else { "detached from" };
         print(&mut session, &volume, false, done, change.get_ref())
     }
@@ -76,5 +87,7 @@ async fn pending(
         connection.control().list_volumes(connection.request(ListVolumesRequest { filters })).await;
     let volumes = reply.map_err(Failure::call("wait for the plugin"))?.into_inner().volumes;
     let mut statuses = volumes.into_iter().flat_map(|volume| volume.publish_status);
-    Ok(statuses.find(|own| own.node_id == asked.node_id && own.state() == State::PendingUnpublish))
+    Ok(statuses.find(|status| {
+        status.node_id == asked.node_id && status.state() == State::PendingUnpublish
+    }))
 }

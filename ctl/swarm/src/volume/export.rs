@@ -40,6 +40,9 @@ pub struct Export {
     /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
+    /// Timeout for the consistent copy; exit code 3 on timeout
+    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "stop")]
+    wait: Option<Duration>,
     /// Name of the volume
     volume: String,
 }
@@ -92,7 +95,7 @@ impl Export {
             let operation =
                 started.map_err(failed())?.into_inner().operations.pop().unwrap_or_default();
             let done =
-                until_done(connection, &operation, &WaitOptions::until_converged(self.quiet))
+                until_done(connection, &operation, &WaitOptions::attached(self.wait, self.quiet))
                     .await?;
             (request.node_id, request.transfer_id) = (done.node_id, done.transfer_id);
         }

@@ -4,22 +4,19 @@ use std::time::{Duration, SystemTime};
 
 use skep_ctl_base::{
     connect::Connection,
-    console::interrupted,
     errors::{Failure, one_line},
     output::bytes,
+    wait::{Messages, Progress},
 };
-use skep_ctl_operations::wait::{WaitOptions, is_transient};
+use skep_ctl_operations::wait::WaitOptions;
 use skep_proto::skep::{
     ListVolumeOperationsRequest, VolumeOperation,
     volume_operation::{Kind, Phase},
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval between two lines that differ only in their numbers.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-/// How long the managers may be away. That is enough for a reboot.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Returns the operation when it is done, and fails if it ends otherwise.
 pub async fn until_done(
@@ -49,49 +46,33 @@ pub async fn until_ended(
     let hint = format!(
         "it continues; see 'skep volume inspect {name}', or run 'skep volume cancel {name}'"
     );
-    let limit = wait.limit().unwrap_or(Duration::MAX);
-    tokio::select! {
-        ended = poll(connection, operation.number, wait.is_quiet()) => ended,
-        () = interrupted() => Err(Failure::Paused(format!("interrupted during the {kind}; {hint}"))),
-        () = sleep(limit) => Err(Failure::NotConverged { what: format!("the {kind} did not end"), limit, hint }),
-    }
-}
-
-async fn poll(
-    connection: &Connection,
-    number: u64,
-    is_quiet: bool,
-) -> Result<VolumeOperation, Failure> {
+    let messages = Messages {
+        timed_out: format!("the {kind} did not end"),
+        interrupted: format!("interrupted during the {kind}; {hint}"),
+        hint,
+    };
     let (mut shown, mut shown_at) = (VolumeOperation::default(), Instant::now());
-    loop {
-        let now = get(connection, number).await?;
+    let poll = async || {
+        let now = get(connection, operation.number).await?;
         if now.has_ended() {
-            return Ok(now);
+            return Ok(Progress::Done(now));
         }
         let has_progress =
             now.copied_bytes != shown.copied_bytes && shown_at.elapsed() >= PROGRESS_INTERVAL;
-        if !is_quiet && (has_progress || now.phase != shown.phase || now.message != shown.message) {
-            eprintln!("{}: {}", now.volumes.join(", "), one_line(&progress(&now)));
-            (shown, shown_at) = (now, Instant::now());
+        if !has_progress && now.phase == shown.phase && now.message == shown.message {
+            return Ok(Progress::Running(String::new()));
         }
-        sleep(POLL_INTERVAL).await;
-    }
+        let line = format!("{}: {}", now.volumes.join(", "), one_line(&progress(&now)));
+        (shown, shown_at) = (now, Instant::now());
+        Ok(Progress::Running(line))
+    };
+    wait.start().until(messages, poll).await
 }
 
 async fn get(connection: &Connection, number: u64) -> Result<VolumeOperation, Failure> {
-    let started = Instant::now();
-    let listed = loop {
-        match connection
-            .volumes()
-            .list_volume_operations(connection.request(ListVolumeOperationsRequest {}))
-            .await
-        {
-            Err(status) if is_transient(&status) && started.elapsed() < SILENCE_TIMEOUT => {
-                sleep(POLL_INTERVAL).await
-            }
-            listed => break listed.map_err(Failure::call("follow the operation"))?.into_inner(),
-        }
-    };
+    let request = connection.request(ListVolumeOperationsRequest {});
+    let listed = connection.volumes().list_volume_operations(request).await;
+    let listed = listed.map_err(Failure::call("follow the operation"))?.into_inner();
     let found = listed.operations.into_iter().find(|operation| operation.number == number);
     found.ok_or_else(|| {
         Failure::Invalid("the record of the operation is gone; see 'skep volume ls'".into())

@@ -4,6 +4,7 @@ use std::{
     fs::File,
     io::{self, Cursor, IsTerminal as _, Read},
     path::PathBuf,
+    time::Duration,
 };
 
 use flate2::read::MultiGzDecoder;
@@ -14,6 +15,7 @@ use skep_ctl_base::{
     session::Session,
 };
 use skep_ctl_operations::wait::WaitOptions;
+use skep_input::duration::duration;
 use skep_proto::skep::{ImportVolumeRequest, UploadVolumeRequest, VolumeOperation};
 use tokio::sync::{mpsc, oneshot};
 
@@ -54,6 +56,9 @@ pub struct Import {
     /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
+    /// Timeout for the import, after the upload; exit code 3 on timeout
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    wait: Option<Duration>,
     /// Name of the volume
     volume: String,
     /// Archive, plain or compressed with gzip; '-' for standard input
@@ -70,7 +75,8 @@ impl Import {
             let transfer_id = self.upload(connection, &operation.node_id, input).await?;
             let started = self.start(connection, operation.node_id, Some(transfer_id)).await?;
             operation =
-                until_done(connection, &started, &WaitOptions::until_converged(self.quiet)).await?;
+                until_done(connection, &started, &WaitOptions::attached(self.wait, self.quiet))
+                    .await?;
         }
         let verb = if self.dry_run { "would be imported" } else { "imported" };
         output.line(one_line(&format!(

@@ -57,6 +57,9 @@ pub struct Move {
 /// Cancel the move, export, import or job that has a volume, and start its tasks again
 #[derive(Debug, clap::Args)]
 pub struct Cancel {
+    /// Timeout for the operation to end; exit code 3 on timeout
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    wait: Option<Duration>,
     /// Name of the volume
     volume: String,
 }
@@ -129,7 +132,8 @@ impl Cancel {
             .operations
         {
             let ended =
-                until_ended(connection, &operation, &WaitOptions::until_converged(true)).await?;
+                until_ended(connection, &operation, &WaitOptions::attached(self.wait, true))
+                    .await?;
             let what = format!("the {} of {}", ended.kind().word(), ended.volumes.join(", "));
             if ended.phase() == Phase::Done {
                 return Err(Failure::Invalid(format!(

@@ -19,7 +19,6 @@ use skep_ctl_base::{
 use skep_ctl_operations::cluster::cluster;
 use skep_diagnosis::finding::{command, counted};
 use skep_proto::skep::GetStatusRequest;
-use tokio::time::sleep;
 
 use self::progress_timeout::{ProgressTimeout, next_commands};
 use crate::{
@@ -30,9 +29,6 @@ use crate::{
     plan::{Direction, Goal, Phase, Step, WaitCondition, forecast, next_step},
     record::{Record, RecordFile, RunLock, Wish},
 };
-
-/// How often the swarm is looked at while something is waited for.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What every run is told.
 #[derive(Debug, clap::Args)]
@@ -145,7 +141,7 @@ impl Runner {
                 self.explain_wait(condition, &view).await?;
                 let waited = self.progress_timeout.wait(&describe::action(&step, &view), true);
                 waited.inspect_err(|_| explain_timeout(condition, &view))?;
-                sleep(POLL_INTERVAL).await;
+                self.progress_timeout.pause().await?;
                 continue;
             }
             if self.must_wait_before(&step, &view).await? {
@@ -183,7 +179,7 @@ impl Runner {
             Ok(None) => return Ok(false),
             Ok(Some(obstacle)) => {
                 self.progress_timeout.wait(&obstacle, true)?;
-                sleep(POLL_INTERVAL).await;
+                self.progress_timeout.pause().await?;
             }
             Err(failure) => self.handle_failure(&failure).await?,
         }
@@ -202,7 +198,7 @@ impl Runner {
 
     async fn handle_failure(&mut self, failure: &Failure) -> Result<(), Failure> {
         self.progress_timeout.wait(&format!("{failure}; retrying"), false)?;
-        sleep(POLL_INTERVAL).await;
+        self.progress_timeout.pause().await?;
         Ok(())
     }
 
@@ -327,7 +323,7 @@ impl Runner {
             )?;
         }
         match act::perform(step, &self.session.connection).await {
-            Ok(()) => sleep(POLL_INTERVAL).await,
+            Ok(()) => self.progress_timeout.pause().await?,
             Err(failure) => self.handle_failure(&failure).await?,
         }
         Ok(())

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use skep_ctl_base::errors::{Failure, one_line};
-use tokio::time::Instant;
+use skep_ctl_base::{
+    errors::{Failure, one_line},
+    wait::{Messages, Stop, Wait},
+};
 
 use crate::plan::Direction;
 
@@ -21,25 +23,21 @@ pub fn next_commands(direction: Direction) -> &'static str {
 
 /// Limits the time that a run waits without progress.
 pub struct ProgressTimeout {
-    limit: Duration,
+    wait: Wait,
     direction: Direction,
-    since: Instant,
     last_wait: String,
-    last_line: String,
 }
 
 impl ProgressTimeout {
     /// A run in this direction that gives up after `limit`.
     pub fn new(limit: Duration, direction: Direction) -> ProgressTimeout {
-        let (last_wait, last_line) = (String::new(), String::new());
-        ProgressTimeout { limit, direction, since: Instant::now(), last_wait, last_line }
+        ProgressTimeout { wait: Wait::new(Some(limit), false), direction, last_wait: String::new() }
     }
 
     /// Restarts the timeout after progress.
     pub fn progress(&mut self) {
-        self.since = Instant::now();
+        self.wait.restart();
         self.last_wait.clear();
-        self.last_line.clear();
     }
 
     /// Whether this was not waited for until now.
@@ -56,17 +54,21 @@ impl ProgressTimeout {
             self.progress();
             self.last_wait = what.to_owned();
         }
-        if self.last_line != what {
-            eprintln!("  {}", one_line(what));
-            self.last_line = what.to_owned();
-        }
-        if self.since.elapsed() < self.limit {
-            return Ok(());
-        }
-        Err(Failure::NotConverged {
-            what: format!("{}: no progress", one_line(what)),
-            limit: self.limit,
-            hint: next_commands(self.direction).into(),
+        self.wait.show(format!("  {}", one_line(what)));
+        self.wait.check_timeout().map_err(|stop| self.failure(stop, what))
+    }
+
+    /// Pauses before the swarm is read again.
+    pub async fn pause(&self) -> Result<(), Failure> {
+        self.wait.pause().await.map_err(|stop| self.failure(stop, &self.last_wait))
+    }
+
+    fn failure(&self, stop: Stop, what: &str) -> Failure {
+        let hint = next_commands(self.direction);
+        stop.into_failure(Messages {
+            timed_out: format!("{}: no progress", one_line(what)),
+            hint: hint.into(),
+            interrupted: format!("interrupted; {hint}"),
         })
     }
 }

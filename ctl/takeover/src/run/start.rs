@@ -13,11 +13,10 @@ use skep_ctl_operations::backup::save;
 use skep_diagnosis::{Severity, finding::counted};
 use skep_proto::swarmkit::{ListTasksRequest, Node, TaskState, list_tasks_request::Filters};
 use skep_shapes::words;
-use tokio::time::sleep;
 use tonic::Code;
 
 use super::{
-    Log, POLL_INTERVAL, Runner,
+    Log, Runner,
     machines::{depends_on_roles, port_conflict},
 };
 use crate::{
@@ -53,7 +52,7 @@ impl Runner {
             };
             self.explain_wait(&condition, &view).await?;
             self.progress_timeout.wait(&describe::action(&Step::Await(condition), &view), true)?;
-            sleep(POLL_INTERVAL).await;
+            self.progress_timeout.pause().await?;
         }
     }
 

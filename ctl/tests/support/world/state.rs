@@ -1,6 +1,6 @@
 //! The state of the fake daemon, and helpers for all methods.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use skep_proto::{
     skep::{
@@ -75,6 +75,7 @@ pub struct World {
     /// Number of cluster requests after which a root rotation is complete.
     pub rotation_looks: usize,
     refusals: BTreeMap<String, Status>,
+    next_answers: BTreeMap<String, VecDeque<Result<Vec<u8>, Status>>>,
     next: u32,
 }
 
@@ -137,9 +138,21 @@ impl World {
         self.refusals.insert(method.to_owned(), status);
     }
 
+    /// Queues an encoded reply or an error for one call of `method`.
+    pub fn answer_next(&mut self, method: &str, answer: Result<Vec<u8>, Status>) {
+        self.next_answers.entry(method.to_owned()).or_default().push_back(answer);
+    }
+
+    pub(in super::super) fn next_answer(
+        &mut self,
+        method: &str,
+    ) -> Option<Result<Vec<u8>, Status>> {
+        self.next_answers.get_mut(method)?.pop_front()
+    }
+
     pub(in super::super) fn refusal(&self, method: &str) -> Option<Status> {
-        let own = ["GetStatus", "Init", "Join", "Leave", "Unlock"].contains(&method);
-        if !own && self.status.state() != DaemonState::Active {
+        let is_of_daemon = ["GetStatus", "Init", "Join", "Leave", "Unlock"].contains(&method);
+        if !is_of_daemon && self.status.state() != DaemonState::Active {
             return Some(Status::unimplemented(""));
         }
         self.refusals.get(method).cloned()

@@ -9,7 +9,7 @@ mod write;
 
 use std::time::{Duration, SystemTime};
 
-use skep_ctl_base::{connect::Connection, errors::Failure};
+use skep_ctl_base::{connect::Connection, errors::Failure, wait::is_transient};
 use skep_ctl_operations::payloads;
 use skep_deployer::{
     Controller, FINGERPRINT_LABEL, Now, Plan, Write, names::file_name_of, payload::StoredPayload,
@@ -23,7 +23,6 @@ use tokio::time::{Instant, sleep_until};
 use tonic::{Code, Status};
 
 use self::read::Listed;
-use super::deployments::is_transient;
 
 /// The shortest time between two steps that write nothing.
 const STEP_INTERVAL: Duration = Duration::from_millis(100);
@@ -148,8 +147,7 @@ fn is_conflict(write: &Write, status: &Status) -> bool {
 }
 
 fn is_retried(write: &Write, status: &Status) -> bool {
-    is_conflict(write, status)
-        || is_transient(status.code()) && status.code() != Code::Unimplemented
+    is_conflict(write, status) || is_transient(status.code())
 }
 
 fn failure(write: &Write, status: Status) -> Failure {

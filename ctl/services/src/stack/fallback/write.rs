@@ -1,6 +1,6 @@
 //! Sends the writes of a deployment through the Control service.
 
-use skep_ctl_base::{connect::Connection, objects::Stored as _};
+use skep_ctl_base::{connect::Connection, objects::Stored as _, wait::is_transient};
 use skep_ctl_operations::payloads;
 use skep_deployer::Write;
 use skep_proto::swarmkit::{
@@ -9,8 +9,6 @@ use skep_proto::swarmkit::{
     UpdateServiceRequest,
 };
 use tonic::{Code, Status};
-
-use crate::stack::deployments::is_transient;
 
 /// Makes one write.
 pub async fn send(connection: &Connection, write: &Write) -> Result<(), Status> {
